@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_proto::v1::BackupPart;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};

@@ -13,7 +13,7 @@ use age::{
     secrecy::ExposeSecret as _,
     x25519::{Identity, Recipient},
 };
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 
 use super::error::damaged;
 

@@ -1,6 +1,6 @@
 //! Error constructor for damaged backups.
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 
 /// Returns the error for a damaged backup, with advice on how to recover.
 pub fn damaged(detail: impl std::fmt::Display) -> CommandError {

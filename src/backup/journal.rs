@@ -4,7 +4,7 @@
 //! events reach 1 MiB, their segment is closed and never merged again. Each event is therefore
 //! rewritten a logarithmic number of times, and only about a dozen small segments exist at a time.
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_proof::{
     merkle::Peaks,
     tiles::{entry_hash, is_marker},

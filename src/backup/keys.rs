@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use refrain_cli_support::CommandError;
 use refrain_client::Client;
+use refrain_command::CommandError;
 use refrain_domain::{Detail, Event};
 use refrain_proto::v1::{BackupPart, ExportEvidenceKeysRequest};
 use tonic::Code;

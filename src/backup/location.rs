@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_storage::{data_dir::DataDir, files::Files as _};
 
 use super::store::RemoteStore;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_domain::{Detail, Event};
 use refrain_proof::merkle::{Hash, Peaks};
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 use refrain_base::redact;
-use refrain_cli_support::{CommandError, exit};
+use refrain_command::{CommandError, exit};
 use refrain_domain::{DataKey, Detail, Event};
 use refrain_proof::{
     merkle::Peaks,

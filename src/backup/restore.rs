@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use refrain_base::clock::{Clock as _, Entropy as _, Millis, SystemClock, SystemEntropy};
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_config::SecretSource;
 use refrain_domain::{Detail, Event, EventId, EventKind, Rejection, Rewind, State, TokenKey};
 use refrain_formats::labels::rfc3339;

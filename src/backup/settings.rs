@@ -6,7 +6,7 @@ use object_store::{
     Error, ObjectStoreScheme, aws::AmazonS3ConfigKey, azure::AzureConfigKey, gcp::GoogleConfigKey,
 };
 use refrain_base::redact;
-use refrain_cli_support::{CommandError, with_causes};
+use refrain_command::{CommandError, with_causes};
 use refrain_net::error_body;
 use url::Url;
 

@@ -5,7 +5,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_proto::v1::{BackupPart, StateHead};
 use refrain_server::StoredState;
 

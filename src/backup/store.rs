@@ -8,7 +8,7 @@ use object_store::{
     path::Path,
 };
 use refrain_base::redact;
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use tokio::sync::OnceCell;
 use url::Url;
 

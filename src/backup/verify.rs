@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_domain::Evidence;
 use refrain_proof::{Checkpoint, NoteInvalid, VerifierKeys};
 

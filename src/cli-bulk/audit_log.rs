@@ -14,12 +14,12 @@ use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain_base::clock::duration_ms;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandFuture, CommandResult, Session, exit, group_digits, list_failure,
     open_list, pluralize, shutdown_signal,
 };
-use refrain_cli_support::target::{Target, finish, is_pipe, is_same_file};
 use refrain_client::{Client, Error};
+use refrain_command::target::{Target, finish, is_pipe, is_same_file};
 use refrain_domain::escaped;
 use refrain_formats::labels::day;
 use refrain_lists::{

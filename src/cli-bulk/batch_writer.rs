@@ -7,7 +7,7 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use refrain_base::{ignore_poison, limits::MAX_BATCH_WRITES};
-use refrain_cli_shared::CommandError;
+use refrain_cli_client::CommandError;
 use refrain_client::{Client, Error, Written};
 use refrain_proto::v1::BatchWriteItem;
 use tokio::{

@@ -8,8 +8,8 @@ use std::{
 
 use clap::Args;
 use refrain_base::{atomic_file, limits::MAX_MAPPING_BYTES};
-use refrain_cli_shared::{CommandError, PhoneCountry, Session, TableArgs};
-use refrain_cli_support::target::{is_pipe, is_same_file};
+use refrain_cli_client::{CommandError, PhoneCountry, Session, TableArgs};
+use refrain_command::target::{is_pipe, is_same_file};
 use refrain_domain::escaped;
 use refrain_lists::{Conditions, DateOrder, Mapping, Rule, Zone, parse_condition};
 

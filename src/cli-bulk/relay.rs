@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf};
 
 use axum::{Router, http::StatusCode, routing::get};
 use clap::Args;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CallerArgs, CommandFuture, CommandResult, Session, group_digits, print_stderr, serve_metrics,
     shutdown_signal,
 };

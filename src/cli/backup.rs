@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand};
 use refrain_backup::{BackupSource, Destination, Follow, Progress, RestoreOptions, RestorePoint};
 use refrain_base::clock::{Millis, duration_ms};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     ClientArgs, CommandError, CommandResult, Output, Session, exit, group_digits, pluralize,
     revision, shutdown_signal, time,
 };

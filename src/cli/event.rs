@@ -1,6 +1,6 @@
 //! Formatting and pagination of events.
 
-use refrain_cli_shared::{Column, CommandResult, Output, pluralize, short_enum_name};
+use refrain_cli_client::{Column, CommandResult, Output, pluralize, short_enum_name};
 use refrain_client::Error;
 use refrain_proto::v1::Event;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandResult, Plain, Session, format_duration, json, non_empty_or, rfc3339, time,
 };
 use refrain_proto::v1::{ConfigureGatesRequest, GateStatus};

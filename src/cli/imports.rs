@@ -1,7 +1,7 @@
 //! `refrain imports`: lists recent imports, with the start time of each import and the principal
 //! that ran it.
 
-use refrain_cli_shared::{Bold, CommandResult, Plain, Session, group_digits, json, rfc3339};
+use refrain_cli_client::{Bold, CommandResult, Plain, Session, group_digits, json, rfc3339};
 use refrain_proto::v1::ListImportsRequest;
 
 pub async fn run(session: &Session) -> CommandResult {

@@ -4,7 +4,7 @@
 //! rules, `monitor` for events and violations, `proof` for receipts and the journal, and `cluster`
 //! for nodes. `import`, `scrub`, `migrate`, `relay`, `gate` and `bench` are in `refrain_cli_bulk`,
 //! and the other commands each have their own module. Common flags, contexts, output and error
-//! handling are in `refrain_cli_shared`.
+//! handling are in `refrain_cli_client`.
 
 mod audit;
 mod backup;
@@ -33,7 +33,7 @@ use clap::{
 };
 use futures::FutureExt as _;
 use refrain_cli_bulk::{bench, gate, import, migrate, relay, scrub};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     ClientArgs, CommandFuture, CommandResult, Format, Output, Paint, Session, block_on_with,
     context, exit, print_stderr, sanitize_line,
 };

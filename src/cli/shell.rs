@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use clap::{Args, Command};
 use clap_complete::Shell;
-use refrain_cli_shared::{CommandResult, Output, exit};
+use refrain_cli_client::{CommandResult, Output, exit};
 
 #[derive(Debug, Args)]
 pub struct CompletionsArgs {

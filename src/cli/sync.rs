@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, ClientArgs, CommandError, CommandResult, Format, Good, Output, Plain, Session, exit,
     format_duration, group_digits, json, print_stderr, rfc3339, shutdown_signal, warn,
 };

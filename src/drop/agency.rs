@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use ::http::Uri;
 use futures::TryStreamExt as _;
 use refrain_base::redact;
-use refrain_cli_support::{CommandError, exit};
+use refrain_command::{CommandError, exit};
 use refrain_domain::escaped;
 use refrain_net::{http, tls::Trust};
 use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, header};

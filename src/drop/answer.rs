@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 
 use super::{
     Progress,

@@ -11,7 +11,7 @@ use std::{
 };
 
 use refrain_base::atomic_file::{AtomicFile, DEFAULT_MODE, parent_dir};
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 
 use super::{
     entry::Status,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use refrain_base::atomic_file::{TEMP_PREFIX, sync_dir};
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 

@@ -11,7 +11,7 @@ use std::{
 use refrain_base::atomic_file::{AtomicFile, DEFAULT_MODE};
 use refrain_base::clock::Millis;
 use refrain_base::redact;
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use reqwest::{Method, Response, StatusCode, header};
 use zip::ZipArchive;
 

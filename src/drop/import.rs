@@ -7,8 +7,8 @@ use std::{
 
 use futures::stream;
 use refrain_base::clock::{Clock as _, SystemClock, said};
-use refrain_cli_support::CommandError;
 use refrain_client::{Client, ImportStep, TaggedRow, identifier};
+use refrain_command::CommandError;
 use refrain_formats::labels::group_digits;
 use refrain_lists::{RejectedRow, now};
 use refrain_proto::v1::{ImportHeader, ImportRow};

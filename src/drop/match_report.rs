@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-use refrain_cli_support::{
+use refrain_command::{
     CommandError,
     target::{Target, canonical_path, finish},
 };

@@ -5,7 +5,7 @@ use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
 };
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_formats::labels::pluralize;
 
 use super::{

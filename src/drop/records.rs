@@ -3,8 +3,8 @@
 
 use std::{fs::File, path::PathBuf, sync::LazyLock};
 
-use refrain_cli_support::CommandError;
 use refrain_client::identifier;
+use refrain_command::CommandError;
 use refrain_domain::value_sha256;
 use refrain_lists::{
     columns::{is_placeholder, simplified},

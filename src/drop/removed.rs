@@ -5,8 +5,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use refrain_cli_support::CommandError;
 use refrain_client::{Client, identifier};
+use refrain_command::CommandError;
 use refrain_formats::labels::pluralize;
 use refrain_proto::v1::{Evidence, Identifier, SetOptInRequest};
 

@@ -3,7 +3,7 @@
 use std::{fs::File, io, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_lists::{RejectedRow, records::Records};
 
 use super::lists::{FileName, List};

@@ -4,7 +4,7 @@ use std::{fmt::Write as _, fs, path::Path};
 
 use refrain_base::atomic_file::{self, DEFAULT_MODE, parent_dir};
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 
 use super::{
     history::{DAY_SECONDS, DOWNLOAD_INTERVAL_DAYS, History, StoredList},

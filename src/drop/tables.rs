@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, path::PathBuf};
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 
 use super::{
     Progress,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use refrain_cli_support::{CommandError, exit};
+use refrain_command::{CommandError, exit};
 use refrain_domain::escaped;
 use reqwest::{
     Method, StatusCode,

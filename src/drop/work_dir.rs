@@ -9,7 +9,7 @@ use std::{
 
 use refrain_base::atomic_file::remove_temp_files;
 use refrain_base::clock::{Clock as _, Millis, SystemClock};
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 
 use super::{
     history::{History, JournalEntry, JournalEvent, StoredList},

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_support::CommandError;
 use refrain_client::{Client, Error};
+use refrain_command::CommandError;
 use refrain_consensus::StoppedNode;
 use refrain_domain::{
     Change, Decision, DecisionQuery, Derivation, Detail, Event, EventId, EventKind, ListName,

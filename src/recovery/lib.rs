@@ -11,8 +11,8 @@ use std::{path::Path, sync::Arc};
 
 use futures::future::LocalBoxFuture;
 use refrain_base::clock::SystemEntropy;
-use refrain_cli_support::CommandError;
 use refrain_client::Client;
+use refrain_command::CommandError;
 use refrain_config::SecretSource;
 use refrain_consensus::{
     StoppedNode,

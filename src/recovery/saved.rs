@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use futures::{StreamExt as _, stream};
 use refrain_base::limits::SPOOL_REPLAY_BATCH_SIZE;
-use refrain_cli_support::CommandError;
 use refrain_client::{Client, Error};
+use refrain_command::CommandError;
 use refrain_consensus::{StoppedNode, salvage_replaced, spool::Spool};
 use refrain_domain::{
     AppendRows, Body, Change, Command, EventId, ImportRow, Millis, Namespace, Principal, Proposal,

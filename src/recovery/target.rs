@@ -3,8 +3,8 @@
 use std::{convert::Infallible, iter};
 
 use futures::TryStreamExt as _;
-use refrain_cli_support::CommandError;
 use refrain_client::{Client, Error};
+use refrain_command::CommandError;
 use refrain_consensus::StoppedNode;
 use refrain_domain::{Revision, State};
 use refrain_proof::tiles::entry_hash;

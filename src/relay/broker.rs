@@ -11,7 +11,7 @@ use std::{
 use anyhow::Result;
 use futures::future::LocalBoxFuture;
 use refrain_base::ignore_poison;
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 
 /// Maximum number of messages that are checked and published together.
 pub const MAX_BATCH_MESSAGES: u16 = 1_000;

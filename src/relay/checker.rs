@@ -4,12 +4,12 @@ use std::{iter::repeat, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::join_all;
-use refrain_cli_support::CommandError;
 use refrain_client::{
     Allowed, Cause, Client, Denied,
     gate::{Gate, GateOptions},
     identifier,
 };
+use refrain_command::CommandError;
 use refrain_proto::v1::{CheckRequest, Identifier, Reason};
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context as _, Error, Result};
 use futures::FutureExt as _;
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use tokio::{
     task::unconstrained,
     time::{Instant, sleep, timeout},

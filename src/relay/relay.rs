@@ -3,8 +3,8 @@
 use std::{io, sync::Arc};
 
 use futures::future::LocalBoxFuture;
-use refrain_cli_support::CommandError;
 use refrain_client::Client;
+use refrain_command::CommandError;
 use refrain_proto::v1::CheckRequest;
 use refrain_telemetry::metrics::MetricsPage;
 use tokio_util::sync::CancellationToken;

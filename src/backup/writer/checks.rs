@@ -1,6 +1,6 @@
 //! The checks that must pass before a backup is changed.
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_formats::labels::group_digits;
 use refrain_proof::{Checkpoint, KnownKey, VerifierKeys};
 

@@ -9,8 +9,8 @@ use std::{mem, time::Duration};
 
 use futures::StreamExt as _;
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_support::{CommandError, exit};
 use refrain_client::Client;
+use refrain_command::{CommandError, exit};
 use refrain_domain::Event;
 use refrain_formats::labels::group_digits;
 use refrain_proof::tiles::is_marker;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::StreamExt as _;
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_proof::tiles::is_marker;
 
 use super::BackupWriter;

@@ -2,7 +2,7 @@
 
 use std::{mem, path, time::Duration};
 
-use refrain_cli_support::CommandError;
+use refrain_command::CommandError;
 use refrain_formats::backup_label;
 use tokio::time::Instant;
 use tonic::Code;

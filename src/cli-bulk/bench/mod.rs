@@ -16,7 +16,7 @@ use std::{
 use clap::{Args, value_parser};
 use hdrhistogram::CreationError;
 use indicatif::ProgressBar;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CallerArgs, ClientArgs, CommandError, CommandFuture, CommandResult, Session, exit, pluralize,
     shutdown_signal, spinner, time,
 };

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::Histogram;
-use refrain_cli_shared::{Bad, Bold, Dim, Paint, Plain, format_duration, group_digits, pluralize};
+use refrain_cli_client::{Bad, Bold, Dim, Paint, Plain, format_duration, group_digits, pluralize};
 use serde::Serialize;
 
 use super::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::{CreationError, Histogram};
-use refrain_cli_shared::code_name;
+use refrain_cli_client::code_name;
 use refrain_client::Error;
 use tokio::time::Instant;
 

@@ -7,7 +7,7 @@ use std::{convert::Infallible, net::SocketAddr, path::PathBuf, time::Duration};
 use clap::Args;
 use futures::{FutureExt as _, stream};
 use refrain_api::sidecar::Sidecar;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandFuture, CommandResult, Session, exit, print_stderr, shutdown_signal,
 };
 use refrain_client::{

@@ -1,7 +1,7 @@
 //! `refrain import --complete`: each full export is the baseline for the next one.
 
 use refrain_base::{limits::MAX_PURPOSES_PER_REQUEST, purpose_tree::is_within};
-use refrain_cli_shared::{CommandError, Format, Session, warn};
+use refrain_cli_client::{CommandError, Format, Session, warn};
 use refrain_client::{Error, Import};
 use refrain_domain::ListName;
 use refrain_lists::Mapping;

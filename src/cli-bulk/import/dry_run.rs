@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandResult, Output, Session, group_digits, pluralize, print_warning,
 };
 use refrain_domain::TypeRules;

@@ -8,7 +8,7 @@ use std::{
 
 use clap::Args;
 use futures::{StreamExt as _, TryFutureExt as _, stream};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandFuture, CommandResult, Output, PhoneCountry, Session, TableArgs, exit,
     list_failure, open_list, pluralize,
 };

@@ -20,7 +20,7 @@ use std::{
 
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandFuture, CommandResult, Format, Session, group_digits, list_failure,
     open_list, warn,
 };

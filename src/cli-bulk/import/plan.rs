@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use refrain_cli_shared::{CommandError, PhoneCountry, Session, group_digits, open_list};
+use refrain_cli_client::{CommandError, PhoneCountry, Session, group_digits, open_list};
 use refrain_domain::Region;
 use refrain_lists::{Line, Mapping, Table};
 

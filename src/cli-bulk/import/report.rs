@@ -3,7 +3,7 @@
 
 use std::{fs::File, path::Path};
 
-use refrain_cli_shared::{CommandError, escape_formula, exit, pluralize};
+use refrain_cli_client::{CommandError, escape_formula, exit, pluralize};
 use refrain_client::TaggedRow;
 use refrain_lists::{Line, RejectedRow, Remark, prepare_bounce};
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! The summary that `refrain import` prints when it finishes.
 
-use refrain_cli_shared::{Bad, CommandResult, Good, Session, group_digits, pluralize};
+use refrain_cli_client::{Bad, CommandResult, Good, Session, group_digits, pluralize};
 use refrain_client::Import;
 use refrain_lists::Tally;
 use serde_json::json;

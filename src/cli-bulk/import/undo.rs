@@ -1,7 +1,7 @@
 //! `refrain import undo`.
 
 use clap::Args;
-use refrain_cli_shared::{CommandResult, ProposeArgs, RequestArgs, Session};
+use refrain_cli_client::{CommandResult, ProposeArgs, RequestArgs, Session};
 use refrain_proto::v1::{UndoImport, pending_change::Change};
 
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use prost_types::Timestamp;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time,
 };
 use refrain_lists::{

@@ -4,8 +4,8 @@ use std::{mem, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use refrain_base::atomic_file::parent_dir;
-use refrain_cli_shared::{CommandError, CommandResult, Session, exit};
-use refrain_cli_support::target::is_pipe;
+use refrain_cli_client::{CommandError, CommandResult, Session, exit};
+use refrain_command::target::is_pipe;
 use refrain_lists::{ConsentMapping, Mapping, migration::Consents, parse_condition};
 use serde_json::json;
 

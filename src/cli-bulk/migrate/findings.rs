@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use indicatif::ProgressBar;
-use refrain_cli_shared::{CommandError, Format, Output, group_digits, pluralize, print_stderr};
+use refrain_cli_client::{CommandError, Format, Output, group_digits, pluralize, print_stderr};
 use serde_json::{Value, json};
 
 use super::report::Report;

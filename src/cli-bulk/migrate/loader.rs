@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use refrain_base::clock::DAY_MS;
-use refrain_cli_shared::{CommandError, JOINED_ACCOUNTS};
+use refrain_cli_client::{CommandError, JOINED_ACCOUNTS};
 use refrain_client::{Error, Written};
 use refrain_lists::{
     migration::{Consent, millis},

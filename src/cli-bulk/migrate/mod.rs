@@ -13,7 +13,7 @@ use std::{cell::Cell, future::ready, io, path::PathBuf, pin::pin, sync::Arc, tim
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CallerArgs, CommandError, CommandFuture, PhoneCountry, Session, list_failure, open_list,
     shutdown_signal,
 };

@@ -9,8 +9,8 @@ use std::{
     sync::Arc,
 };
 
-use refrain_cli_shared::CommandError;
-use refrain_cli_support::target::{Target, finish};
+use refrain_cli_client::CommandError;
+use refrain_command::target::{Target, finish};
 use refrain_lists::csv_line;
 use tokio::task::spawn_blocking;
 

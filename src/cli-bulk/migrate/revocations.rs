@@ -14,7 +14,7 @@ use refrain_base::{
     atomic_file::sync_dir,
     clock::{Clock as _, SystemClock},
 };
-use refrain_cli_shared::{CommandError, Format, group_digits, rfc3339, warn};
+use refrain_cli_client::{CommandError, Format, group_digits, rfc3339, warn};
 use refrain_lists::{csv_line, now, shell_word};
 use refrain_proto::v1::{Identifier, identifier::Form};
 

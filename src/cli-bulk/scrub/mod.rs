@@ -15,11 +15,11 @@ use std::{
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CallerArgs, CommandError, CommandFuture, CommandResult, Format, Output, Session, exit,
     group_digits, list_failure, open_list, pluralize, shutdown_signal,
 };
-use refrain_cli_support::target::is_pipe;
+use refrain_command::target::is_pipe;
 use refrain_lists::{
     Mapping, ScrubReader, SuppressionList, TableError, UncheckedColumn,
     partition::{Counts, PartitionedRows, ROWS_PER_BATCH, WrongType},

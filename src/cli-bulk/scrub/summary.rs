@@ -1,6 +1,6 @@
 //! The summary that `refrain scrub` prints when it finishes.
 
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, CommandResult, Format, Good, Output, Paint, exit, group_digits, pluralize, print_stderr,
     rfc3339,
 };
@@ -49,7 +49,7 @@ impl ScrubSummary {
             "revision": revision,
             "time": time,
         });
-        let path_suffix = |target: Option<&refrain_cli_support::target::Target>| {
+        let path_suffix = |target: Option<&refrain_command::target::Target>| {
             let destination = target.and_then(|target| target.destination());
             destination.map_or_else(String::new, |path| format!(": {}", path.display()))
         };

@@ -8,8 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use refrain_cli_shared::CommandError;
-use refrain_cli_support::target::{Target, canonical_path, finish, is_pipe, is_same_file};
+use refrain_cli_client::CommandError;
+use refrain_command::target::{Target, canonical_path, finish, is_pipe, is_same_file};
 use refrain_lists::partition::PartitionedRows;
 use tokio::task::spawn_blocking;
 

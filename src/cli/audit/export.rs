@@ -9,7 +9,7 @@ use std::{
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
 use prost_types::Timestamp;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandResult, EventArgs, Session, SubjectArgs, exit, group_digits, pluralize,
     revision, sanitize_line, time,
 };

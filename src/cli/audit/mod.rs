@@ -6,7 +6,7 @@ mod summary;
 
 use clap::Subcommand;
 use refrain_cli_bulk::audit_log::LogArgs;
-use refrain_cli_shared::{ClientArgs, CommandResult, Output, Session};
+use refrain_cli_client::{ClientArgs, CommandResult, Output, Session};
 
 #[derive(Debug, Subcommand)]
 pub enum AuditCommand {

@@ -10,7 +10,7 @@ use std::{
 
 use clap::Args;
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     ClientArgs, CommandError, CommandResult, Output, exit, print_stderr, shutdown_signal, spinner,
     time,
 };

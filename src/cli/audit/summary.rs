@@ -1,6 +1,6 @@
 //! The terminal summary of a site audit.
 
-use refrain_cli_shared::{Bad, Bold, Dim, Good, Paint};
+use refrain_cli_client::{Bad, Bold, Dim, Good, Paint};
 use refrain_formats::site_audit::Verdict;
 use refrain_site_audit::Report;
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use refrain_cli_shared::{CommandResult, Session, exit, pluralize};
+use refrain_cli_client::{CommandResult, Session, exit, pluralize};
 use refrain_recovery::{ReplayReport, recover};
 use serde_json::json;
 

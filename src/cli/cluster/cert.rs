@@ -14,8 +14,8 @@ use rcgen::{
     KeyUsagePurpose, SanType, date_time_ymd,
 };
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_shared::{CommandError, CommandResult, Output, exit};
-use refrain_cli_support::target::{Target, finish};
+use refrain_cli_client::{CommandError, CommandResult, Output, exit};
+use refrain_command::target::{Target, finish};
 use refrain_net::tls::certificate::check_issued;
 use serde_json::json;
 use zeroize::Zeroizing;

@@ -7,7 +7,7 @@ use refrain_base::{
     SITE_AUDIT_KIND,
     clock::{Clock as _, Millis, SystemClock},
 };
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize,
 };
 use refrain_config::{Config, PRINCIPAL, ServeArgs};

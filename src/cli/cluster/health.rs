@@ -2,7 +2,7 @@
 //! checks.
 
 use clap::Args;
-use refrain_cli_shared::{Bad, CommandError, CommandResult, Good, Session, exit};
+use refrain_cli_client::{Bad, CommandError, CommandResult, Good, Session, exit};
 use refrain_client::Client;
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use futures::StreamExt as _;
 use refrain_base::redact;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandResult, Good, Session, exit, group_digits, json, print_stderr,
     sanitize_line, spinner,
 };

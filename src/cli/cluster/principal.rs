@@ -10,7 +10,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Subcommand;
 use refrain_auth::{Permission, PrincipalEntry, Principals, TokenHash};
 use refrain_base::clock::{Entropy as _, SystemEntropy};
-use refrain_cli_shared::{CommandError, CommandResult, Output, exit};
+use refrain_cli_client::{CommandError, CommandResult, Output, exit};
 use refrain_config::Config;
 use refrain_domain::{Namespace, Principal, ServiceName};
 use serde_json::json;

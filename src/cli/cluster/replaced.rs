@@ -1,7 +1,7 @@
 //! `refrain cluster replaced`: lists opt-outs that were committed on a node and later overwritten
 //! in that node's Raft log.
 
-use refrain_cli_shared::{CommandResult, Session, exit, json, pluralize, with, without};
+use refrain_cli_client::{CommandResult, Session, exit, json, pluralize, with, without};
 use refrain_proto::v1::{ReplacedOptOut, ReplacedResponse, identifier::Form};
 use serde_json::{Value, json};
 

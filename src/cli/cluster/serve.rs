@@ -1,8 +1,8 @@
 //! `refrain serve`: runs a node.
 
 use clap::Args;
-use refrain_cli_shared::{CommandError, CommandResult, block_on_with, exit};
-use refrain_cli_support::with_causes;
+use refrain_cli_client::{CommandError, CommandResult, block_on_with, exit};
+use refrain_command::with_causes;
 use refrain_config::{Config, ConfigError, ServeArgs};
 use refrain_server as server;
 use tokio::runtime::Builder;

@@ -1,6 +1,6 @@
 //! `refrain cluster status`: prints active alarms and a table of members.
 
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandResult, Dim, Good, Paint, Plain, Session, exit, group_digits, json,
     pluralize, rfc3339, size, with, without,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use refrain_cli_shared::{CommandError, Session};
+use refrain_cli_client::{CommandError, Session};
 use refrain_client::{Client, Error};
 use refrain_doctor::{TrialCheck, unready};
 use refrain_proto::v1::StatusResponse;

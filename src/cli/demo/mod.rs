@@ -19,7 +19,7 @@ use std::{io, time::Duration};
 
 use clap::Args;
 use futures::future::select_all;
-use refrain_cli_shared::{Bold, CommandError, CommandResult, Dim, Format, Output, Paint, exit};
+use refrain_cli_client::{Bold, CommandError, CommandResult, Dim, Format, Output, Paint, exit};
 use refrain_client::{Client, ClientBuilder};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};

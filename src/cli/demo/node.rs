@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use refrain_cli_shared::CommandError;
+use refrain_cli_client::CommandError;
 use serde::Deserialize;
 use tokio::{
     process::{Child, Command},

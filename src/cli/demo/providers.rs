@@ -5,7 +5,7 @@ use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use axum::{Router, extract::State, routing::get};
-use refrain_cli_shared::{CommandError, format_duration, serve_http};
+use refrain_cli_client::{CommandError, format_duration, serve_http};
 use refrain_client::{Client, identifier};
 use refrain_proto::v1::{CheckRequest, CheckResponse, LinkIdentifiersRequest, Reason};
 use serde_json::{Value, json};

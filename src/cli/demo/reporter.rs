@@ -3,7 +3,7 @@
 use std::{fmt::Display, time::Instant};
 
 use indicatif::ProgressBar;
-use refrain_cli_shared::{Bold, CommandError, Dim, Format, Good, Output, format_duration, spinner};
+use refrain_cli_client::{Bold, CommandError, Dim, Format, Good, Output, format_duration, spinner};
 
 /// Width of the step label column. The step's details are printed after this column.
 const LABEL_WIDTH: usize = 50;

@@ -8,7 +8,7 @@ use std::{
 
 use futures::StreamExt as _;
 use refrain_cli_bulk::import::{report::RowReport, rows};
-use refrain_cli_shared::{CommandError, format_duration, group_digits};
+use refrain_cli_client::{CommandError, format_duration, group_digits};
 use refrain_client::{Client, Error, identifier};
 use refrain_lists::{Input, Mapping, Table};
 use refrain_proto::v1::{

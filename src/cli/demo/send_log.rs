@@ -4,7 +4,7 @@ use std::{fmt::Write as _, io::Cursor, mem, path::Path};
 
 use futures::stream;
 use refrain_base::clock::{Clock as _, DAY_MS, Millis, SystemClock};
-use refrain_cli_shared::CommandError;
+use refrain_cli_client::CommandError;
 use refrain_client::{Client, TaggedRow, identifier};
 use refrain_lists::{
     Input, Mapping,

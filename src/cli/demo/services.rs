@@ -2,7 +2,7 @@
 //! it sent an email to the same person, but only one of the services runs a check first.
 
 use refrain_base::limits::{MAX_PAGE_LINK_MINUTES, VIOLATION_GRACE_MS};
-use refrain_cli_shared::CommandError;
+use refrain_cli_client::CommandError;
 use refrain_client::{Client, identifier};
 use refrain_lists::now;
 use refrain_proto::v1::{

@@ -7,7 +7,7 @@ use std::{path::Path, time::Duration};
 use anyhow::{Context as _, Result, ensure};
 use async_nats::jetstream;
 use futures::StreamExt as _;
-use refrain_cli_shared::{CommandError, format_duration, serve_http};
+use refrain_cli_client::{CommandError, format_duration, serve_http};
 use refrain_client::identifier;
 use refrain_proto::v1::SetOptOutRequest;
 use serde_json::{Value, json};

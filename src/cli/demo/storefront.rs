@@ -15,7 +15,7 @@ use axum::{
     response::Html,
     routing::{get, post},
 };
-use refrain_cli_shared::serve_http;
+use refrain_cli_client::serve_http;
 use refrain_client::{Client, identifier};
 use refrain_proto::v1::CreatePageLinkRequest;
 use tokio::net::TcpListener;

@@ -4,7 +4,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use refrain_cli_shared::{CommandError, time, token};
+use refrain_cli_client::{CommandError, time, token};
 use refrain_drop::{Agency, AgencyOptions, Progress, Server};
 
 const KEY_VARIABLE: &str = "REFRAIN_DROP_KEY";

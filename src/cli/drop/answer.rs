@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use refrain_cli_shared::{CommandResult, Output, exit, pluralize};
-use refrain_cli_support::target::is_pipe;
+use refrain_cli_client::{CommandResult, Output, exit, pluralize};
+use refrain_command::target::is_pipe;
 use refrain_drop::{AnswerOptions, AnswerOutcome, AnswerOutput, RowErrors, Status};
 use serde_json::json;
 

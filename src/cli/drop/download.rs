@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use refrain_cli_shared::{CommandResult, Output, pluralize};
+use refrain_cli_client::{CommandResult, Output, pluralize};
 use refrain_drop::{Downloaded, download};
 use serde_json::{Value, json};
 

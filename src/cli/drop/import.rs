@@ -7,7 +7,7 @@ use std::{
 
 use clap::Args;
 use refrain_cli_bulk::import::report::RowReport;
-use refrain_cli_shared::{CommandResult, Session, exit, group_digits, pluralize};
+use refrain_cli_client::{CommandResult, Session, exit, group_digits, pluralize};
 use refrain_drop::{Import, ImportOptions, Imported, ImportedFile};
 use serde_json::json;
 

@@ -12,7 +12,7 @@ mod upload;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use refrain_cli_shared::{CommandResult, Session};
+use refrain_cli_client::{CommandResult, Session};
 
 const ABOUT: &str = "Process deletion lists from California's DROP platform\n\nData brokers must \
     download the lists at least every 30 days. In each cycle, run `download`, `import`, `answer` \

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use prost_types::Timestamp;
-use refrain_cli_shared::{Bad, CommandResult, Good, Output, exit};
+use refrain_cli_client::{Bad, CommandResult, Good, Output, exit};
 use refrain_drop::status;
 use serde_json::json;
 

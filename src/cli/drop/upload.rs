@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use clap::Args;
-use refrain_cli_shared::{CommandResult, Output, exit};
+use refrain_cli_client::{CommandResult, Output, exit};
 use refrain_drop::{Uploaded, upload};
 use serde_json::json;
 

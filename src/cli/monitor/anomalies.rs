@@ -1,7 +1,7 @@
 //! `refrain anomalies`: lists unusual activity and configures the detection thresholds.
 
 use clap::{Args, Subcommand};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandResult, EventArgs, Paint, Plain, Session, group_digits, json, one_of,
     rfc3339, short_enum_name,
 };

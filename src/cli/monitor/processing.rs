@@ -2,7 +2,7 @@
 //! the decision that each use relied on.
 
 use clap::Args;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandResult, Good, Plain, Session, SubjectArgs, json, non_empty_or, pluralize,
     rfc3339,
 };

@@ -8,7 +8,7 @@ use std::{
 
 use clap::Args;
 use refrain_base::clock;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CallerArgs, CommandError, CommandResult, Session, exit, pluralize, short_enum_name,
 };
 use refrain_client::Outcome;

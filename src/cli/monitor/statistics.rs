@@ -2,7 +2,7 @@
 
 use clap::Args;
 use prost_types::Timestamp;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandResult, Paint, Plain, Session, exit, group_digits, json, non_empty_or,
     one_of, rfc3339, time,
 };

@@ -1,7 +1,7 @@
 //! `refrain violations` and `refrain score`: show which services processed data without permission.
 
 use clap::Args;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandResult, EventArgs, Good, Paint, Plain, Session, group_digits, json,
     non_empty_or, rfc3339, short_enum_name,
 };

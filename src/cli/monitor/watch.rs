@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use clap::Args;
 use futures::StreamExt as _;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bold, CallerArgs, CommandError, CommandResult, Dim, Format, Paint, Session, exit, group_digits,
     json, revision, rfc3339, short_enum_name, without,
 };

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use prost_types::Timestamp;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CallerArgs, CommandError, CommandResult, Good, JOINED_ACCOUNTS, RequestArgs, Session,
     SubjectArgs, exit, group_digits, json, one_of, revision, rfc3339, time, without,
 };

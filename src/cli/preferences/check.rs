@@ -1,7 +1,7 @@
 //! `refrain check`: checks whether a person's data may be used for a purpose.
 
 use clap::Args;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, CallerArgs, CommandResult, Good, Paint, Session, SubjectArgs, exit, group_digits, json,
     non_empty_or, revision, rfc3339, short_enum_name, with, without,
 };

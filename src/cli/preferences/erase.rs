@@ -3,10 +3,10 @@
 use std::{io::Write as _, path::PathBuf};
 
 use clap::Args;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json,
 };
-use refrain_cli_support::target::{self, Target};
+use refrain_command::target::{self, Target};
 use refrain_formats::labels;
 use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
 
@@ -167,7 +167,7 @@ impl EraseArgs {
         }
         if path.is_some_and(target::is_pipe) {
             output.note(text);
-            return Ok(refrain_cli_support::exit::OK);
+            return Ok(refrain_command::exit::OK);
         }
         output.show(text, json(&erased))
     }

@@ -1,7 +1,7 @@
 //! `refrain evidence`: shows and erases the evidence for opt-ins.
 
 use clap::Subcommand;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandError, CommandResult, Session, SubjectArgs, group_digits, json, non_empty_or, pluralize,
     revision, sanitize_line,
 };

@@ -1,7 +1,7 @@
 //! `refrain preferences` and `refrain history`: a person's current preferences and past events.
 
 use clap::Args;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CallerArgs, CommandResult, Dim, Good, Paint, Plain, Session, SubjectArgs,
     group_digits, json, revision, rfc3339, short_enum_name,
 };

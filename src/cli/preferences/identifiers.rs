@@ -2,7 +2,7 @@
 
 use clap::{Subcommand, ValueEnum};
 use refrain_cli_bulk::import::links::LinkFileArgs;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     CommandResult, Good, JOINED_ACCOUNTS, ProposeArgs, RequestArgs, Session, SubjectArgs,
     group_digits, json,
 };

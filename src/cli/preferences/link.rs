@@ -2,7 +2,7 @@
 //! preference center.
 
 use clap::Args;
-use refrain_cli_shared::{CommandResult, Session, SubjectArgs, json, rfc3339, with};
+use refrain_cli_client::{CommandResult, Session, SubjectArgs, json, rfc3339, with};
 use refrain_proto::v1::{CreateLinkRequest, CreatePageLinkRequest};
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::io::Read as _;
 
 use clap::{Args, Subcommand};
 use prost_types::Timestamp;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, CallerArgs, CommandError, CommandResult, Session, SubjectArgs, exit, group_digits,
     non_empty_or, rfc3339,
 };

@@ -12,7 +12,7 @@ mod results;
 use std::{net::SocketAddr, time::Duration};
 
 use clap::Args;
-use refrain_cli_shared::{CommandError, CommandResult, Session, exit, serve_metrics, time};
+use refrain_cli_client::{CommandError, CommandResult, Session, exit, serve_metrics, time};
 use refrain_domain::Namespace;
 use tokio::{
     signal::unix::{SignalKind, signal},

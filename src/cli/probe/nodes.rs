@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Instant};
 
 use futures::future::join_all;
 use refrain_base::redact;
-use refrain_cli_shared::{ClientArgs, CommandError, Session};
+use refrain_cli_client::{ClientArgs, CommandError, Session};
 use refrain_client::{Client, identifier};
 use refrain_domain::Namespace;
 use refrain_net::tls::Trust;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use refrain_cli_shared::{Bad, Bold, Good, Paint, Plain, format_duration, pluralize};
+use refrain_cli_client::{Bad, Bold, Good, Paint, Plain, format_duration, pluralize};
 use serde_json::{Value, json};
 
 pub struct WriteResult {

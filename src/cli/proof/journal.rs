@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use refrain_base::atomic_file;
-use refrain_cli_shared::{CommandError, CommandResult, Output, Session, exit, json, revision};
+use refrain_cli_client::{CommandError, CommandResult, Output, Session, exit, json, revision};
 use refrain_formats::receipt;
 use refrain_proof::KnownKey;
 use refrain_proto::v1::Receipt;

@@ -1,7 +1,7 @@
 //! `refrain changes`: two-person approval for changes that can turn a DENY into an ALLOW.
 
 use clap::{Args, Subcommand};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bold, CommandError, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339,
     with,
 };

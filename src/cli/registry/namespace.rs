@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bold, CommandError, CommandResult, Plain, ProposeArgs, RequestArgs, Session, group_digits,
     json, non_empty_or,
 };

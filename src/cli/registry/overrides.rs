@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 use prost_types::Timestamp;
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandResult, Dim, Paint, RequestArgs, Session, SubjectArgs, group_digits, json,
     non_empty_or, pluralize, rfc3339, sanitize_line, short_enum_name, time, with,
 };

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use refrain_api::convert;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandError, CommandResult, Dim, Paint, Plain, ProposeArgs, RequestArgs, Session,
     group_digits, json, warn,
 };

@@ -2,7 +2,7 @@
 //! callers use.
 
 use clap::{Args, Subcommand};
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandResult, Paint, Plain, ProposeArgs, Session, group_digits, json, non_empty_or,
     rfc3339, with,
 };

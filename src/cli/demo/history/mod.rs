@@ -15,7 +15,7 @@ use std::{
 
 use refrain_auth::{Permission, TokenHash};
 use refrain_base::clock::{Clock, DAY_MS, Millis, SystemClock, SystemEntropy};
-use refrain_cli_shared::CommandError;
+use refrain_cli_client::CommandError;
 use refrain_client::Client;
 use refrain_config::{Config, ServeArgs};
 use refrain_net::{Connector, Listener};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use refrain_base::{limits, redact};
-use refrain_cli_shared::{ClientArgs, CommandError};
+use refrain_cli_client::{ClientArgs, CommandError};
 use refrain_proof::path;
 use zeroize::Zeroizing;
 

@@ -7,7 +7,7 @@ use std::{
 
 use refrain_base::atomic_file;
 use refrain_base::limits;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     ClientArgs, CommandError, CommandResult, Good, Output, exit, group_digits, pluralize,
 };
 use refrain_domain::{Detail, Event};

@@ -7,7 +7,7 @@ mod receipt;
 use std::{fs::read_to_string, path::PathBuf};
 
 use clap::Args;
-use refrain_cli_shared::{ClientArgs, CommandError, CommandResult, Output, exit};
+use refrain_cli_client::{ClientArgs, CommandError, CommandResult, Output, exit};
 use refrain_proof::{KnownKey, NoteInvalid, VerifierKey, VerifierKeys};
 
 /// Verify a receipt or confirmation offline, or a journal against an earlier checkpoint

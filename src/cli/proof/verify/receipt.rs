@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use refrain_cli_shared::{CommandError, CommandResult, Good, Output, group_digits, pluralize};
+use refrain_cli_client::{CommandError, CommandResult, Good, Output, group_digits, pluralize};
 use refrain_domain::{Change, Event, Signal};
 use refrain_formats::{
     receipt::VerifiedReceipt,

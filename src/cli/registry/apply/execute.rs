@@ -1,6 +1,6 @@
 //! Executes the steps of a plan, and proposes those that need approval.
 
-use refrain_cli_shared::{CommandError, exit};
+use refrain_cli_client::{CommandError, exit};
 use refrain_client::{Client, Error};
 use refrain_proto::v1::{
     ConfigureNamespaceRequest, NamespaceChange, PendingChange, ProposeChangeRequest,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs, io, io::Read, path::Path};
 
-use refrain_cli_shared::CommandError;
+use refrain_cli_client::CommandError;
 use refrain_proto::v1::{NamespaceSettings, Purpose};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

@@ -7,7 +7,7 @@ mod plan;
 use std::path::PathBuf;
 
 use clap::Args;
-use refrain_cli_shared::{
+use refrain_cli_client::{
     Bad, Bold, CommandError, CommandResult, Good, Paint, Session, exit, pluralize, warn,
 };
 use refrain_proto::v1::{PutPurposeRequest, pending_change::Change};

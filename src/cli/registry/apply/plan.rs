@@ -6,7 +6,7 @@ use std::{
 };
 
 use refrain_api::convert::{self, responses};
-use refrain_cli_shared::CommandError;
+use refrain_cli_client::CommandError;
 use refrain_client::Client;
 use refrain_domain::Namespace;
 use refrain_formats::labels::{PurposeWarnings, purpose_warnings};

@@ -16,7 +16,7 @@ mod shutdown;
 pub mod time;
 pub mod token;
 
-pub use refrain_cli_support::{CommandError, code_name, exit};
+pub use refrain_command::{CommandError, code_name, exit};
 pub use refrain_formats::{
     json::{with, without},
     labels::{group_digits, pluralize, rfc3339, short_enum_name, size},

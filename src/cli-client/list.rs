@@ -4,7 +4,7 @@ use std::{fs::File, io, path::Path};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use refrain_cli_support::target::is_pipe;
+use refrain_command::target::is_pipe;
 use refrain_domain::Region;
 use refrain_lists::{Input, Mapping, Question, TableError};
 
