@@ -12,7 +12,7 @@
 //! | `read_index` | The quorum check that confirms leadership for reads. |
 //! | `members` | Forming a cluster, adding and removing nodes, and transferring leadership. |
 //! | `tasks` | The other background tasks. |
-//! | `status` | Node status, cluster status and alarms. |
+//! | `status` | Node status, cluster status, alarms, and the reports of connectors and backups. |
 //! | `restored` | The initial state of a node restored from a backup. |
 //! | `offline` | Reading the state and the events of a stopped node. |
 //! | `raft` | The openraft integration: types, log store, state machine and snapshots. |
@@ -51,7 +51,6 @@ use tokio::task::JoinSet;
 
 pub use self::core::{
     Core, Parts, SettingsFn,
-    connectors::ConnectorError,
     drift::{NodeSettings, drift},
     usage::Usage,
     write_queue::AckLevel,
@@ -67,7 +66,8 @@ pub use spool::resend::ReplacedOptOut;
 pub use spool::salvage::{Salvaged, salvage_replaced};
 pub use start::StartError;
 pub use status::{
-    CONFIG_REJECTED, ClusterStatus, FORMS_INCOMPLETE, Member, NodeStats, Role, two_clusters,
+    CONFIG_REJECTED, ClusterStatus, FORMS_INCOMPLETE, Member, NodeStats, Role,
+    connectors::ConnectorError, two_clusters,
 };
 
 use refrain_proto::peer::peer_server::PeerServer;

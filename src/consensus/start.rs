@@ -15,8 +15,8 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::core::{
-    Core, Parts, backups::Backups, clocks::Clocks, leader_contact::LeaderContact,
-    peer_table::PeerTable, read_queue::ReadQueue, site_audits, usage::Usage,
+    Core, Parts, clocks::Clocks, leader_contact::LeaderContact, peer_table::PeerTable,
+    read_queue::ReadQueue, usage::Usage,
 };
 use super::errors::Unavailable;
 use super::peers::{Peers, log_loss::LossDetector, network::Network};
@@ -34,6 +34,7 @@ use crate::keys::keyring::Keyring;
 use crate::keys::secrets::{SecretKeys, SigningKeys, SigningKind, WrappingKey, new_secret};
 use crate::reports::{store::ReportStore, violations::ViolationBuffer};
 use crate::spool::{Spool, replay::initial_key_fingerprint};
+use crate::status::{backups::Backups, site_audits};
 
 /// Number of events from which the journal is verified on a separate thread during startup.
 const PARALLEL_START_EVENTS: u64 = 1 << 14;

@@ -1,16 +1,12 @@
 //! State shared by all components of a node: its dependencies, the Raft handle, the replica, and
 //! its view of the cluster.
 
-pub mod backups;
 pub mod clocks;
-pub mod connectors;
 pub mod describe;
 pub mod drift;
 pub mod leader_contact;
 pub mod peer_table;
 pub mod read_queue;
-pub mod report_file;
-pub mod site_audits;
 pub mod usage;
 pub mod write_queue;
 
@@ -59,6 +55,7 @@ use crate::keys::secrets::{SecretKeys, SigningKeys, WrappingKey};
 use crate::reports::store::{ReportStore, Retention};
 use crate::reports::violations::ViolationBuffer;
 use crate::spool::Spool;
+use crate::status::{backups::Backups, connectors::ConnectorTable, report_file::ReportFile};
 
 /// Callback that returns the node's effective settings, which are compared across members to detect
 /// drift.
@@ -131,9 +128,9 @@ pub struct Core {
     /// The time of the last request from a cluster that this node does not belong to.
     pub(super) foreign_call: Mutex<Option<Instant>>,
     pub(super) peer_table: PeerTable,
-    pub(super) connectors: connectors::ConnectorTable,
-    pub(super) site_audit_file: report_file::ReportFile,
-    pub(super) backups: backups::Backups,
+    pub(super) connectors: ConnectorTable,
+    pub(super) site_audit_file: ReportFile,
+    pub(super) backups: Backups,
     pub(super) health: watch::Sender<Health>,
     /// See `tasks::cut_off`.
     pub(super) cut_off: watch::Sender<bool>,
@@ -161,7 +158,7 @@ impl Core {
     }
 
     /// Returns the connectors' reports, and the current time to use with them.
-    pub fn connectors(&self) -> (&connectors::ConnectorTable, Millis) {
+    pub fn connectors(&self) -> (&ConnectorTable, Millis) {
         (&self.connectors, self.now())
     }
 

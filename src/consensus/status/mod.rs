@@ -1,9 +1,13 @@
 //! Node and cluster status reporting.
 
 mod alarms;
+pub mod backups;
 mod conditions;
+pub mod connectors;
 mod evidence;
 mod memory;
+pub mod report_file;
+pub mod site_audits;
 mod stats;
 
 use std::sync::atomic::Ordering;

@@ -4,7 +4,8 @@
 use refrain_base::SITE_AUDIT_KIND;
 use refrain_storage::{envelope::Envelope, files::Files};
 
-use super::{Core, connectors::ConnectorTable, report_file::ReportFile};
+use super::{connectors::ConnectorTable, report_file::ReportFile};
+use crate::core::Core;
 
 const FILE: &str = "site_audits";
 const ENVELOPE: Envelope = Envelope { kind: b"RFSITEAUDITS", format: 1 };

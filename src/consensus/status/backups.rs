@@ -6,11 +6,10 @@ use refrain_proto::{peer::ConnectorReport, v1::ConnectorStatus};
 use refrain_storage::{envelope::Envelope, files::Files};
 
 use super::{
-    Core,
     connectors::{ConnectorError, ConnectorTable},
     report_file::ReportFile,
 };
-use crate::limits::MAX_BACKUP_DESTINATIONS;
+use crate::{core::Core, limits::MAX_BACKUP_DESTINATIONS};
 
 const FILE: &str = "backup_reports";
 const ENVELOPE: Envelope = Envelope { kind: b"RFLASTBACKUP", format: 1 };
