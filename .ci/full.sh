@@ -63,7 +63,7 @@ full_connectors() {
     # The test of mistakes in identifiers runs the Python client from its source.
     pip_install googleapis-common-protos 'grpclib<0.5' pandas
     step "process tests" cargo test --locked --test processes -- sync:: --test-threads 2
-    # The providers' packages pin other versions than the live tests, so they get their own venv.
+    # The providers' packages pin other versions than the interop tests, so they get their own venv.
     local venv=$target/python-providers
     pip_install -r tests/providers/requirements.txt
     step "providers" env REFRAIN_BIN="$target/debug/refrain" "$venv/bin/pytest" -q -rs -p no:cacheprovider tests/providers
@@ -129,7 +129,7 @@ full_migration() {
     step "migration" env REFRAIN_BIN="$target/debug/refrain" PATH="$venv/bin:$PATH" \
         pytest -q -rs -p no:cacheprovider tests/migration
     apt_install time tzdata
-    step "log audit" python3 -B tests/audit_log/planted.py "$target/debug/refrain" 5000 50000
+    step "log audit" python3 -B tests/migration/audit_log.py "$target/debug/refrain" 5000 50000
 }
 
 # Google's rules are warnings, which do not affect Checkstyle's exit status.

@@ -46,8 +46,8 @@ pip_install() {
 }
 
 have_python() {
-    pip_install -r tests/live/requirements.txt -r examples/python/requirements.txt -r deploy/kubernetes/requirements.txt &&
-        pip_install --ignore-requires-python -r tests/live/requirements-tlog.txt &&
+    pip_install -r tests/interop/requirements.txt -r examples/python/requirements.txt -r deploy/kubernetes/requirements.txt &&
+        pip_install --ignore-requires-python -r tests/interop/requirements-tlog.txt &&
         export TEST_PYTHON=$venv/bin/python
 }
 

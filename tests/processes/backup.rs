@@ -293,7 +293,7 @@ struct S3 {
 
 impl S3 {
     fn start(python: PathBuf) -> Self {
-        let script = root().join("tests/live/s3_server.py");
+        let script = root().join("tests/interop/s3_server.py");
         let mut command = Command::new(python);
         let (server, address) =
             KillOnDrop::spawn_and_read_line(command.arg(script).stdin(Stdio::piped()));

@@ -94,7 +94,7 @@ async fn python_queue_example_drops_opted_out_events() {
 /// Runs a script to verify that the Python example replaces a stalled or lagging watch.
 fn assert_watch_recovers(python: &Path) {
     let output = Command::new(python)
-        .current_dir(root().join("tests/live"))
+        .current_dir(root().join("tests/interop"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .arg("stamps_recover.py")
         .stdin(Stdio::null())

@@ -274,7 +274,7 @@ async fn independent_verifier_accepts_journal() {
     std::fs::write(fixture.path("kept"), checkpoint).unwrap();
     fixture.grow();
     std::fs::write(fixture.path("token"), ADA).unwrap();
-    let script = root().join("tests/live/tlog_verifier.py");
+    let script = root().join("tests/interop/tlog_verifier.py");
     let output = Command::new(python)
         .arg(script)
         .args(["keys", "kept", "receipt.json", "token"])

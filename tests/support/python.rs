@@ -1,4 +1,4 @@
-//! Finds a Python interpreter and the scripts in `tests/live`.
+//! Finds a Python interpreter and the scripts in `tests/interop`.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -18,15 +18,16 @@ pub fn python(imports: &str) -> Option<PathBuf> {
     if found.is_none() {
         skip(
             "python",
-            "no Python with the dependencies of tests/live and examples/python was found; `python3 \
-             -m venv target/python && target/python/bin/pip install -r tests/live/requirements.txt \
+            "no Python with the dependencies of tests/interop and examples/python was found; \
+             `python3 -m venv target/python && target/python/bin/pip install -r \
+             tests/interop/requirements.txt \
              -r examples/python/requirements.txt && target/python/bin/pip install \
-             --ignore-requires-python -r tests/live/requirements-tlog.txt` creates one",
+             --ignore-requires-python -r tests/interop/requirements-tlog.txt` creates one",
         );
     }
     found
 }
 
 pub fn live(name: &str) -> PathBuf {
-    root().join("tests/live").join(name)
+    root().join("tests/interop").join(name)
 }

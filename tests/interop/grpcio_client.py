@@ -1,6 +1,6 @@
 """Tests a running node's gRPC API from a third-party client that has only the node's address.
 
-    python tests/live/grpcio_client.py 127.0.0.1:7400
+    python tests/interop/grpcio_client.py 127.0.0.1:7400
 
 Needs grpcio, grpcio-reflection and protobuf. It uses no generated stubs and builds its messages from the descriptors
 that the node serves by reflection. Prints each step, and exits with 0 if all of them pass and with 1 otherwise.

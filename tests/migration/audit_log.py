@@ -1,6 +1,6 @@
 """Audits a generated year of sends, and compares the findings with the rows that were planted.
 
-Usage: planted.py REFRAIN CUSTOMERS ROWS...
+Usage: audit_log.py REFRAIN CUSTOMERS ROWS...
 
 Prints the duration and the peak memory of an audit and of a scrub, for a log of each size.
 """
