@@ -168,6 +168,10 @@ features! {
 /// The highest feature level that this build supports.
 pub const FEATURE_LEVEL: u32 = Feature::ALL[Feature::ALL.len() - 1].level();
 
+/// The lowest feature level at which a node serves requests. A cluster at a lower level raises
+/// itself after its first election, so the older rules only replay logs and backups.
+pub const MIN_SERVED_LEVEL: u32 = 19;
+
 /// Summaries of the levels that matter to operators, as `cluster status` shows them.
 const LEVEL_SUMMARIES: &[(u32, &str)] = &[
     (2, "a retried or delayed opt-in no longer overrides a more recent opt-out"),
