@@ -49,7 +49,7 @@ returns an error, treat the result as DENY.
 | `opt_outs_taken` | The request failed, but the opt-outs that it contained were recorded. |
 | `unknown` | The request may have been applied. Retry it with the same request ID. |
 
-The `ErrorInfo` metadata has three further keys, which REST responses and older nodes omit.
+The `ErrorInfo` metadata has three further keys, which REST responses omit.
 
 | Key | Value |
 | --- | --- |
