@@ -16,14 +16,14 @@ use test_support::{
     skip,
 };
 
-/// Returns the path and text of the README and of every page of the manual.
+/// Returns the path and text of the README, the changelog and every page of the manual.
 fn pages() -> Vec<(PathBuf, String)> {
     let docs = ["docs", "docs/design", "docs/guides", "docs/reference"]
         .into_iter()
         .flat_map(|dir| fs::read_dir(root().join(dir)).unwrap());
     let docs = docs.map(|page| page.unwrap().path());
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
-    let pages = docs.chain([root().join("README.md")]);
+    let pages = docs.chain([root().join("README.md"), root().join("CHANGELOG.md")]);
     pages.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 

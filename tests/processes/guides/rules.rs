@@ -19,11 +19,23 @@ fn apply_guide_works() {
 fn upgrade_guide_works() {
     Guide {
         page: "upgrade.md",
+        setup: START_WITH_PRINCIPALS,
+        expect: &["leader", "is active"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
+fn changelog_upgrade_steps_work() {
+    Guide {
+        page: "../../CHANGELOG.md",
         setup: &format!(
             "{START_WITH_PRINCIPALS}
             refrain purpose put marketing.email --deciding-type none"
         ),
-        expect: &["leader", "is active"],
+        finish: "refrain changes list",
+        expect: &["proposed", "(deciding type email)"],
         ..Guide::default()
     }
     .run();
