@@ -7,10 +7,12 @@ use refrain_proto::v1::{Event, EventKind, Signal, ViolationKind};
 
 use super::{
     components::{capitalize, names, table, time},
-    person,
     titles::Titles,
     visitor::{SERVICE, Visitor},
 };
+
+/// The path of the People page, to which events link.
+pub const PERSON_PATH: &str = "/console/person";
 
 /// Maximum number of people that one row of violations leads to.
 const MAX_SAMPLES: usize = 5;
@@ -70,7 +72,7 @@ pub fn can_look_up(visitor: &Visitor, event: &Event) -> bool {
 pub fn view_person(namespace: &str, kind: &str, token: &str) -> Markup {
     html! {
         @if !token.is_empty() {
-            form method="post" action=(person::NAV_ITEM.path) {
+            form method="post" action=(PERSON_PATH) {
                 input type="hidden" name="namespace" value=(namespace);
                 input type="hidden" name="type" value=(kind);
                 input type="hidden" name="who" value=(token);

@@ -52,6 +52,7 @@ use super::{
         NavItem, Notice, capitalize, empty_state, error_notice, if_permitted, names, time,
         warning_notices,
     },
+    events::PERSON_PATH,
     icons::Icon,
     titles::Titles,
     visitor::Visitor,
@@ -59,7 +60,7 @@ use super::{
 use crate::{WebState, fields::Fields};
 
 pub const NAV_ITEM: NavItem = NavItem {
-    path: "/console/person",
+    path: PERSON_PATH,
     name: "People",
     permissions: &[Check],
     equivalents: &[
