@@ -78,9 +78,8 @@ pub async fn renew(core: Arc<Core>, keys: fn(&Core) -> &SigningKeys) {
         let others_sign = keys.kind == SigningKind::Checkpoints && !core.other_members().is_empty();
         wanted |= notified.is_ok() || others_sign;
         match renew_once(&core, keys, wanted).await {
-            Ok(true) => {}
-            // Back off after a rejected or failed registration.
-            Ok(false) => sleep(STAMP_KEY_RETRY_DELAY).await,
+            Ok(StepOutcome::Done) => {}
+            Ok(StepOutcome::RegistrationFailed) => sleep(STAMP_KEY_RETRY_DELAY).await,
             // A full disk is temporary, so keep retrying.
             Err(error) if is_disk_full(&error) => {
                 tracing::warn!(
@@ -98,11 +97,18 @@ pub async fn renew(core: Arc<Core>, keys: fn(&Core) -> &SigningKeys) {
     }
 }
 
-/// Performs the next rotation step. Returns false if the registration must be retried, and an error
-/// if the disk fails.
-async fn renew_once(core: &Core, keys: &SigningKeys, wanted: bool) -> io::Result<bool> {
+/// The outcome of one rotation step.
+enum StepOutcome {
+    /// The step succeeded, or none was due.
+    Done,
+    /// The cluster rejected the new key or did not respond, so the step must be retried.
+    RegistrationFailed,
+}
+
+/// Performs the next rotation step. Returns an error if the disk fails.
+async fn renew_once(core: &Core, keys: &SigningKeys, wanted: bool) -> io::Result<StepOutcome> {
     if core.ensure_state_valid().is_err() {
-        return Ok(true);
+        return Ok(StepOutcome::Done);
     }
     let node_id = core.node_id();
     let (registered, log_time) =
@@ -118,11 +124,11 @@ async fn renew_once(core: &Core, keys: &SigningKeys, wanted: bool) -> io::Result
     let public = |key: &SigningKey| *key.public().as_bytes();
     let public_keys: Vec<_> = held.iter().map(|(_, key)| public(key)).collect();
     match Renewal::next_step(&public_keys, in_use, &registered, wanted) {
-        Renewal::UpToDate => return Ok(true),
+        Renewal::UpToDate => return Ok(StepOutcome::Done),
         Renewal::DiscardOlder => {
             held.drain(..held.len() - 1);
             keys.secrets.replace(files, held)?;
-            return Ok(true);
+            return Ok(StepOutcome::Done);
         }
         Renewal::RegisterNewest => {}
         Renewal::Generate => {
@@ -135,16 +141,16 @@ async fn renew_once(core: &Core, keys: &SigningKeys, wanted: bool) -> io::Result
         }
     }
     let Some((_, newest)) = held.last() else {
-        return Ok(true);
+        return Ok(StepOutcome::Done);
     };
     let register = keys.kind.register(node_id, Some(public(newest)));
-    let registered = core.write_internal(register, STAMP_KEY_RETRY_DELAY).await;
-    if let Err(error) = &registered {
+    if let Err(error) = core.write_internal(register, STAMP_KEY_RETRY_DELAY).await {
         tracing::warn!(
             %error,
             signs = ?keys.kind,
             "cannot register this node's signing key; retrying"
         );
+        return Ok(StepOutcome::RegistrationFailed);
     }
-    Ok(registered.is_ok())
+    Ok(StepOutcome::Done)
 }
