@@ -109,11 +109,12 @@ impl AuditedSubject<'_> {
         if statements().any(|one| one.record.opts_out()) {
             periods = timeline.opted_out_periods();
         }
-        let mut undated: BTreeSet<_> =
-            statements().filter_map(|one| Some((one.since?, one.record.stated_at()))).collect();
+        let mut undated: BTreeSet<_> = statements()
+            .filter_map(|one| Some((one.earliest_opt_out?, one.record.stated_at())))
+            .collect();
         for period in &periods {
-            let ending = statements().filter(|one| Some(one.from) == period.end);
-            undated.extend(ending.filter_map(|one| Some((period.start, one.by?))));
+            let ending = statements().filter(|one| Some(one.effective_at) == period.end);
+            undated.extend(ending.filter_map(|one| Some((period.start, one.latest_opt_in?))));
         }
         let uncertain = |kind, start, end| Period { kind, start, end: Some(end) };
         periods.extend(

@@ -61,31 +61,38 @@ pub struct Statement {
     pub key: Key,
     pub record: Record,
     /// The earliest time at which an opt-out can have been made, if its record has only the latest.
-    pub since: Option<Millis>,
+    pub earliest_opt_out: Option<Millis>,
     /// The latest time at which an opt-in can have been made, if its record has only the earliest.
-    pub by: Option<Millis>,
+    pub latest_opt_in: Option<Millis>,
     /// The time from which it applies, which is its date unless it needed a confirmation.
-    pub from: Millis,
+    pub effective_at: Millis,
     /// The time at which an opt-out was removed from its list.
     pub until: Option<Millis>,
 }
 
 impl Statement {
     fn new(key: Key, record: Record) -> Self {
-        Self { key, record, since: None, by: None, from: record.stated_at(), until: None }
+        Self {
+            key,
+            record,
+            earliest_opt_out: None,
+            latest_opt_in: None,
+            effective_at: record.stated_at(),
+            until: None,
+        }
     }
 
     /// Delays an opt-in that a link has confirmed. It has the date of its request, but allowed
     /// nothing before the confirmation.
     pub fn confirmed_by(self, event: &Event) -> Self {
         let is_confirmation = self.record.opts_in() && event.principal.as_str() == "link";
-        if is_confirmation { Self { from: event.received_at, ..self } } else { self }
+        if is_confirmation { Self { effective_at: event.received_at, ..self } } else { self }
     }
 
     /// Marks an imported row whose time is missing or inexact.
     fn imported(self, is_undated: bool) -> Self {
         let earliest = self.record.stated_at().earliest_imported();
-        Self { since: if is_undated { Some(Millis(0)) } else { earliest }, ..self }
+        Self { earliest_opt_out: if is_undated { Some(Millis(0)) } else { earliest }, ..self }
     }
 
     /// Moves an opt-out to a layer in which it can be compared with an opt-in to its purpose.
@@ -116,12 +123,12 @@ impl Statement {
     }
 
     pub fn applies_at(&self, at: Millis) -> bool {
-        self.from <= at && self.until.is_none_or(|until| at < until)
+        self.effective_at <= at && self.until.is_none_or(|until| at < until)
     }
 
     /// Returns the times at which the statement can change a decision.
     pub fn dates(&self) -> impl Iterator<Item = Millis> {
-        [self.from].into_iter().chain(self.until).chain(self.record.valid_until())
+        [self.effective_at].into_iter().chain(self.until).chain(self.record.valid_until())
     }
 }
 
@@ -315,7 +322,7 @@ fn stated(
         }
         statement.record = with_current_text(state, statement.record);
         let loaded_at = event.expressed_at.filter(|_| event.signal == Signal::Operator);
-        statement.by = loaded_at.and_then(Millis::latest_loaded);
+        statement.latest_opt_in = loaded_at.and_then(Millis::latest_loaded);
     } else if event.signal == Signal::Import {
         statement = statement.imported(event.stated_at(change) == event.received_at);
     } else {
