@@ -7,7 +7,7 @@ use fastbloom::BloomFilter;
 use hashbrown::HashMap;
 use refrain_proto::v1::{GateChanges, GatePosition};
 
-use super::scope::{Scope, fingerprint, read_records};
+use super::scope::{Scope, fingerprint};
 use crate::{
     command::Decision,
     gate::Subscription,
@@ -15,7 +15,7 @@ use crate::{
     names::{Namespace, PurposeName, ServiceName},
     state::{
         State,
-        preferences::{DecisionQuery, Key, Reason, Records, Verdict, region_row},
+        preferences::{DecisionQuery, GateRow, Key, Reason, Records, Verdict, region_row},
         registry::NamespaceId,
     },
     token::{SubjectToken, TokenKey},
@@ -96,11 +96,11 @@ impl PartialReplica {
                 exact.records.remove(Key::from_bytes(*key));
             }
         }
-        for row in read_records(&changes.records) {
-            let (key, record) = row?;
-            self.insert_fingerprint(fingerprint(&key.token().bytes));
+        for row in changes.records.chunks(GateRow::BYTES) {
+            let row = GateRow::decode(row)?;
+            self.insert_fingerprint(fingerprint(&row.key.token().bytes));
             if let Some(exact) = &mut self.exact {
-                exact.records.put(key, record);
+                exact.records.put_gate_row(&row);
             }
         }
         for row in changes.regions.as_chunks().0 {

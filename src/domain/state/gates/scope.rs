@@ -7,19 +7,15 @@ use refrain_proto::v1::{GateChanges, GatePosition, GetGateSnapshotResponse};
 
 use crate::{
     gate::Subscription,
-    ids::Millis,
     registry::PurposeId,
     rejection::Rejection,
     state::{
         State,
-        preferences::{Key, Record, record, region_row},
+        preferences::{GateRow, Key, region_row},
         registry::NamespaceId,
         snapshot::batches,
     },
 };
-
-/// Size of an encoded record: its row followed by an 8-byte timestamp.
-const RECORD_BYTES: usize = record::ROW_BYTES + 8;
 
 #[derive(Default)]
 pub struct Scope {
@@ -34,15 +30,15 @@ pub struct Scope {
 }
 
 impl Scope {
-    fn contains(&self, key: &Key, record: &Record) -> bool {
-        self.partitions.contains(&key.namespace()) && self.purposes.contains(&record.purpose())
+    fn contains(&self, row: &GateRow) -> bool {
+        self.partitions.contains(&row.key.namespace()) && self.purposes.contains(&row.purpose())
     }
 
     /// Appends the subject's region and in-scope records to `changes`.
     pub fn add(&self, state: &State, key: &Key, changes: &mut GateChanges) {
         if self.partitions.contains(&key.namespace()) {
-            for record in state.records.get(key).all().filter(|record| self.contains(key, record)) {
-                write_record(key, record, changes);
+            for row in state.records.gate_rows_of(*key).filter(|row| self.contains(row)) {
+                row.encode(&mut changes.records);
             }
             changes.regions.extend(
                 state
@@ -53,21 +49,6 @@ impl Scope {
             );
         }
     }
-}
-
-fn write_record(key: &Key, record: &Record, changes: &mut GateChanges) {
-    changes.records.extend(record::row(key, record));
-    changes.records.extend(record.extra_time().0.to_be_bytes());
-}
-
-/// Decodes records, yielding `None` for each malformed row.
-pub fn read_records(rows: &[u8]) -> impl Iterator<Item = Option<(Key, Record)>> {
-    rows.chunks(RECORD_BYTES).map(|row| {
-        let (row, noted) = row.split_first_chunk()?;
-        let (key, mut record) = record::from_row(row)?;
-        record.set_extra_time(Millis(u64::from_be_bytes(noted.try_into().ok()?)));
-        Some((key, record))
-    })
 }
 
 /// Returns the Bloom filter hash of a subject token. Tokens are already keyed hashes, so their last
@@ -118,20 +99,20 @@ impl State {
         });
         let regions = scope.partitions.iter().map(|id| self.records.regions_in(*id));
         let rows: u64 = counts.flat_map(|(.., counts)| counts).chain(regions).sum();
-        let records = self.records.iter().map(|(key, record)| (key, Some(record), None));
+        let records = self.records.gate_rows().map(|row| (row.key, Some(row), None));
         let all =
             records.chain(self.records.regions().map(|(key, region)| (key, None, Some(region))));
-        let chunks = batches(all, |_| RECORD_BYTES).map(move |batch| {
+        let chunks = batches(all, |_| GateRow::BYTES).map(move |batch| {
             let mut changes = GateChanges::default();
             for (key, record, region) in
                 batch.into_iter().filter(|(key, ..)| scope.partitions.contains(&key.namespace()))
             {
                 match record {
-                    Some(record) if !scope.contains(&key, &record) => {}
+                    Some(record) if !scope.contains(&record) => {}
                     _ if rows > exact_up_to => {
                         changes.fingerprints.push(fingerprint(&key.token().bytes));
                     }
-                    Some(record) => write_record(&key, &record, &mut changes),
+                    Some(record) => record.encode(&mut changes.records),
                     None => changes.regions.extend(
                         region.into_iter().flat_map(|region| region_row::row(&key, region)),
                     ),

@@ -15,7 +15,7 @@ use crate::{
     rejection::Rejection,
     state::{
         State,
-        preferences::{MergedSubject, Record, Records},
+        preferences::{MergedSubject, Records, Statement},
         registry::NamespaceId,
     },
     token::SubjectToken,
@@ -114,7 +114,7 @@ impl State {
         report: &'a ProcessingReport,
         purpose: PurposeId,
         history: Option<&[Event]>,
-    ) -> Result<Option<Vec<(&'a SubjectToken, Record)>>, Rejection> {
+    ) -> Result<Option<Vec<(&'a SubjectToken, Statement)>>, Rejection> {
         let since = minus_grace(report.at);
         let identifiers = || SubjectToken::identifiers(&report.tokens);
         let opt_outs = |records: &Records, owner: &dyn Fn(NamespaceId) -> NamespaceId| {
@@ -128,7 +128,7 @@ impl State {
             };
             let denials = self
                 .denials(&subject, purpose, Millis(0), |view| self.newest_denial(view, purpose));
-            denials.into_iter().map(|denial| denial.filter(Record::opts_out)).collect::<Vec<_>>()
+            denials.into_iter().map(|denial| denial.filter(Statement::opts_out)).collect::<Vec<_>>()
         };
         let parent = self.namespaces.parent(namespace);
         let in_parent = |subject: &SubjectToken| subject.in_parent(parent?.0);
@@ -183,7 +183,7 @@ impl State {
         &self,
         report: &ProcessingReport,
         token: &SubjectToken,
-        opt_out: &Record,
+        opt_out: &Statement,
     ) -> bool {
         let at = report.at;
         let overridden = self.overrides_of(report, token).any(|(candidate, approved_at)| {
@@ -234,7 +234,7 @@ impl State {
         &self,
         report: &ProcessingReport,
         token: &SubjectToken,
-        opt_out: &Record,
+        opt_out: &Statement,
     ) -> ViolationKind {
         match report.proof {
             Proof::Decided(decision)

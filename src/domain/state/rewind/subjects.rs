@@ -6,7 +6,7 @@ use std::slice;
 use super::Rewind;
 use crate::state::State;
 use crate::state::apply::Apply;
-use crate::state::preferences::{DecisionQuery, Key, Record, Subject};
+use crate::state::preferences::{DecisionQuery, Key, Statement, Subject};
 use crate::{
     change::Mark,
     command::{Body, Decision, Proposal, RaiseFeatureLevel, Signal},
@@ -37,7 +37,7 @@ impl State {
     /// Returns the opt-out stored at `location`, if any. The location refers to namespaces, lists
     /// and purposes by name, because their IDs differ between the original state and the restored
     /// state.
-    pub(super) fn opt_out_at(&self, location: RecordLocation<'_>) -> Option<Record> {
+    pub(super) fn opt_out_at(&self, location: RecordLocation<'_>) -> Option<Statement> {
         let namespace = self.namespaces.id(location.namespace).ok()?;
         let partition = location
             .list
@@ -80,11 +80,11 @@ impl State {
         &self,
         location: RecordLocation<'_>,
         now: Millis,
-    ) -> Result<Option<Record>, Rejection> {
+    ) -> Result<Option<Statement>, Rejection> {
         let records =
             self.token_view(self.namespaces.id(location.namespace)?, location.subject, now);
         let id = self.purpose_id(location.purpose)?;
-        Ok(records.denying_record(&self.registry, id, &Record::opts_in).copied())
+        Ok(records.denying_record(&self.registry, id, &Statement::opts_in).copied())
     }
 }
 
@@ -333,7 +333,7 @@ impl Rewind {
         for location in purposes().map(|purpose| location(&purpose.name)) {
             let ended = original.ended_consent(location, now)?;
             let restored = self.restored.ended_consent(location, now)?;
-            let newer = |ended: &Record| {
+            let newer = |ended: &Statement| {
                 ended.revision() > self.until
                     && restored
                         .is_none_or(|own| own.recency() < (ended.stated_at(), self.until + 1))

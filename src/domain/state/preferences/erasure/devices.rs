@@ -17,12 +17,9 @@ impl State {
         let mut found = Vec::new();
         for (partition, records) in self.records_by_partition(id, token) {
             let key = Key::new(partition, token);
-            for mut record in
-                records.visible().filter(|record| self.is_inheritable(&key, record)).copied()
-            {
+            for record in records.visible().filter(|record| self.is_inheritable(&key, record)) {
                 // The event needs the original date. The stored record keeps its last repeat.
-                record.set_extra_time(Millis(0));
-                found.push(Source::new(self, key, record));
+                found.push(Source::new(self, key, record.with_repeat(Millis(0))));
             }
         }
         found.sort_unstable_by(|one, other| one.topic.cmp(&other.topic));

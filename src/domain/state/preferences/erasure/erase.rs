@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::erased::{Erased, RemovalProgress};
 use super::scope::ErasureScope;
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Layer, Pointer, Statement, StatementKind};
 use crate::{
     CommandOutcome, Detail, ErasePerson, Event, EventKind, Feature, Millis, Namespace, PurposeName,
     Recorded, Rejection, Removal, Reply, Revision, Signal, SubjectToken, Token, TokensByNamespace,
@@ -38,7 +38,7 @@ impl State {
     /// Returns whether a token was erased and has not opted in since.
     pub(crate) fn is_forgotten(&self, partition: NamespaceId, token: Token) -> bool {
         let key = Key::new(self.namespaces.owner(partition), token);
-        self.erasures.get(&key).is_some() && !self.records.get(&key).iter().any(Record::opts_in)
+        self.erasures.get(&key).is_some() && !self.records.get(&key).iter().any(Statement::opts_in)
     }
 
     /// Returns whether a token is forgotten, and its erasure is not older than `at`.
@@ -73,9 +73,9 @@ impl State {
             self.forget_choices(key, event);
             0
         };
-        let kind = RecordKind::Erasure;
+        let kind = StatementKind::Erasure;
         let record =
-            Record::new(PurposeId::ROOT, kind, event.id, event.revision, event.received_at);
+            Statement::new(PurposeId::ROOT, kind, event.id, event.revision, event.received_at);
         self.records.put(key, record);
         if self.supports(Feature::IdSpellings) {
             // An ID with other leading zeros must be able to repeat its opt-in after this opt-out.
@@ -117,19 +117,26 @@ impl State {
         let own = records.opt_outs(PurposeId::ROOT, false).filter(|record| {
             record.layer() != Layer::Inherited && self.is_inheritable(&key, record)
         });
-        let is_revoked = |newest: &Record| {
+        let is_revoked = |newest: &Statement| {
             records
                 .at(PurposeId::ROOT)
                 .is_some_and(|own| own.opts_in() && own.stated_at() >= newest.last_stated())
         };
-        let own = Record::newest(own)
+        let own = Statement::newest(own)
             .filter(|newest| !is_revoked(newest))
-            .map(|own| own.with_kind(RecordKind::Kept).with_event(event));
-        let pointers = records.all().filter(|record| matches!(record.layer(), Layer::Pointer(_)));
-        let kept: Vec<Record> = pointers.copied().chain(own).collect();
+            .map(|own| own.with_kind(StatementKind::Kept).rewritten(event, own.stated_at()));
+        let pointers: Vec<Pointer> =
+            records.pointers().filter(|pointer| !pointer.is_connector()).copied().collect();
+        let mark = records.mark();
         self.forget(key.namespace(), key.token());
-        for record in kept {
-            self.records.put(key, record);
+        for pointer in pointers {
+            self.records.put_pointer(key, pointer);
+        }
+        if let Some(mark) = mark {
+            self.records.put_mark(key, mark);
+        }
+        if let Some(own) = own {
+            self.records.put(key, own);
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use refrain_proto::persisted::{ErasedToken, StateHeader, UsageSection};
 
-use crate::state::preferences::store::record::{Key, Record};
+use crate::state::preferences::store::record::{Key, Statement};
 use crate::{
     Body, Command, Event, Feature, IdentifierType, ImportRow, Millis, Namespace, Revision,
     SubjectToken, Token, TokenRole, TokensByNamespace,
@@ -86,7 +86,7 @@ impl Erasures {
     }
 
     /// Returns whether a record is the opt-out that an erasure wrote.
-    pub fn wrote(&self, key: &Key, record: &Record) -> bool {
+    pub fn wrote(&self, key: &Key, record: &Statement) -> bool {
         self.get(key).is_some_and(|erased| erased.opt_out == record.revision())
     }
 

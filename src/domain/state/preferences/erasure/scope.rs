@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use sha2::{Digest as _, Sha256};
 
 use crate::state::preferences::people::{graph::Graph, links::Identifier};
-use crate::state::preferences::store::record::{Key, Layer, Record};
+use crate::state::preferences::store::record::{Key, Layer, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{
     ErasePerson, IdentifierType, Millis, Namespace, Rejection, SubjectToken, Token, TokenRole,
@@ -58,7 +58,7 @@ impl State {
             }
         }
         let is_statement =
-            |record: &Record| !matches!(record.layer(), Layer::Inherited | Layer::Erasure);
+            |record: &Statement| !matches!(record.layer(), Layer::Inherited | Layer::Erasure);
         let mut keys = self.records.keys().chain(self.records.links().map(|(key, _)| key));
         let mut found = Vec::new();
         while !open.is_empty()

@@ -1,12 +1,12 @@
 //! Applies a preference change, and copies its opt-outs to the linked identifiers.
 
-use crate::state::preferences::store::record::Record;
+use crate::state::preferences::store::record::Statement;
 use crate::state::preferences::write::{change::SubjectChange, side_effects::Join};
 use crate::state::{State, apply::Apply};
 use crate::{CommandOutcome, Feature, Namespace, Recorded, Rejection, Reply, SubjectToken};
 
 impl State {
-    fn legacy_find_redundant(&self, change: &SubjectChange<'_>) -> Option<Record> {
+    fn legacy_find_redundant(&self, change: &SubjectChange<'_>) -> Option<Statement> {
         if change.is_direct_statement()
             && self.supports(Feature::LinkedIdentifiers)
             && !self.all_linked_have_copies(change)

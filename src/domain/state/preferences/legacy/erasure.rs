@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::person_erasure::Erasure;
-use crate::state::preferences::store::record::{Record, RecordKind};
+use crate::state::preferences::store::record::{Statement, StatementKind};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
     CommandOutcome, ErasePerson, ErasureScope, Event, Rejection, Reply, TokensByNamespace,
@@ -21,9 +21,9 @@ impl State {
         let token = key.token();
         let root = PurposeId::ROOT;
         // If the person has opted out of `*` themselves, that still propagates to new links.
-        let is_own = |record: &Record| record.opts_out() && !self.erasures.wrote(&key, record);
+        let is_own = |record: &Statement| record.opts_out() && !self.erasures.wrote(&key, record);
         // A child keeps its links, and the record's new date must not cancel their consents.
-        let is_revoked_by_link = |own: &Record| {
+        let is_revoked_by_link = |own: &Statement| {
             self.linked_to(id, token).iter().any(|other| {
                 let records = self.records.get(&other.in_partition(id).key);
                 records.iter().any(|record| record.revokes(own))
@@ -31,14 +31,19 @@ impl State {
             })
         };
         let propagates =
-            |own: &Record| is_own(own) && !(event.from_parent && is_revoked_by_link(own));
+            |own: &Statement| is_own(own) && !(event.from_parent && is_revoked_by_link(own));
         let own = self.records.get(&key).at(root);
         let opt_out = if own.is_some_and(propagates) { 0 } else { event.revision };
         if !event.from_parent {
             self.forget(id, token);
         }
-        let record =
-            Record::new(root, RecordKind::OptOut, event.id, event.revision, event.received_at);
+        let record = Statement::new(
+            root,
+            StatementKind::OptOut,
+            event.id,
+            event.revision,
+            event.received_at,
+        );
         self.records.put(key, record);
         self.mark_erased(key, event, erasure, opt_out);
         Ok(())

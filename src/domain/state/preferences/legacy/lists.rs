@@ -5,7 +5,8 @@ use crate::state::preferences::lists::{
     row_plan::RowPlan,
     rows::ListRow,
 };
-use crate::state::preferences::store::record::{Key, Record};
+use crate::state::preferences::store::record::{Key, Statement};
+use crate::state::preferences::store::records::StatementSet;
 use crate::state::{State, apply::Apply, registry::ListInfo};
 use crate::{
     CommandOutcome, Detail, Event, EventKind, Feature, ListName, ListRef, Namespace, Recorded,
@@ -14,7 +15,7 @@ use crate::{
 
 /// Returns whether a record is an opt-out from an imported row, rather than one propagated through
 /// a link.
-fn is_imported_opt_out(record: &Record) -> bool {
+fn is_imported_opt_out(record: &Statement) -> bool {
     record.opts_out() && !record.kind().is_linked()
 }
 
@@ -22,11 +23,10 @@ impl State {
     /// Returns the purposes whose opt-outs should be removed from a subject's entry in `list`. An
     /// opt-out is removed once all of the imports that added it have been undone.
     fn undone_purposes(&self, list: &ListInfo, key: &Key) -> Vec<PurposeId> {
-        let only_undone = |record: &&Record| {
-            is_imported_opt_out(record) && record.import_range().are_all_undone(&list.undone)
-        };
+        let only_undone =
+            |record: &&Statement| is_imported_opt_out(record) && record.is_undone(list);
         let records = self.records.get(key).iter().filter(only_undone);
-        records.map(Record::purpose).collect()
+        records.map(Statement::purpose).collect()
     }
 }
 
@@ -53,13 +53,12 @@ impl Apply<'_> {
     }
 
     fn legacy_apply_list_row(&mut self, row: &ListRow<'_>) -> Result<Recorded, Rejection> {
-        let row = &self.dated(row, &Vec::new);
+        let row = &self.dated(row, &StatementSet::default);
         let recorded = self.record_entries(row)?;
         for subject in row.tokens {
             let key = Key::new(row.partition, subject.token);
             for purpose in row.purposes {
-                let number = row.list.number;
-                self.state.records.add_import(&key, *purpose, number);
+                self.state.records.add_import(&key, *purpose, row.list);
             }
         }
         let (new, shared) = self.state.would_link_pairs(row.partition, row.tokens);
@@ -153,7 +152,7 @@ impl Apply<'_> {
                     .get(&key)
                     .iter()
                     .filter(|record| is_imported_opt_out(record) && record.stated_at() <= seen)
-                    .map(Record::purpose)
+                    .map(Statement::purpose)
                     .filter(|purpose| purposes.contains(purpose))
                     .collect();
                 if listed.is_empty() {

@@ -7,7 +7,7 @@ use super::links::PersonCache;
 use crate::state::State;
 use crate::state::apply::Apply;
 use crate::state::preferences::people::links::{Identifier, Person};
-use crate::state::preferences::store::record::{Key, Record, Selector};
+use crate::state::preferences::store::record::{Key, Selector, Statement};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::state::preferences::write::change::SubjectChange;
 use crate::state::registry::NamespaceId;
@@ -44,7 +44,7 @@ impl State {
             return false;
         };
         let mut partitions = self.records_by_partition(one.key.namespace(), one.key.token());
-        !partitions.any(|(_, records)| records.iter().any(Record::opts_in))
+        !partitions.any(|(_, records)| records.iter().any(Statement::opts_in))
     }
 
     /// Returns whether all keys have the same opt-outs and no other records, which is usual in a
@@ -66,7 +66,7 @@ impl State {
     /// Returns the opt-outs that are recorded under `sources` but missing from some keys in
     /// `person`.
     fn missing(&self, sources: &[Key], person: &[Key]) -> Vec<Propagation> {
-        let mut existing: BTreeMap<Selector, (&Record, Millis)> = BTreeMap::new();
+        let mut existing: BTreeMap<Selector, (&Statement, Millis)> = BTreeMap::new();
         for key in sources {
             let records = self.records.get(key).iter();
             for record in
@@ -85,19 +85,20 @@ impl State {
         for (at, key) in person.iter().enumerate() {
             let records = self.records.get(key);
             let is_listed = self.namespaces.list_info(key.namespace()).is_some();
-            let lacks = |(record, repeated_at): &&(&Record, Millis)| {
+            let lacks = |(record, repeated_at): &&(&Statement, Millis)| {
                 // An opt-out in an imported list is never replaced by an opt-in, but a newer opt-in
                 // takes precedence over it. If the list's opt-out is older than the propagated one,
                 // update the list's opt-out too. Otherwise, an opt-in dated between the two
                 // opt-outs would take precedence.
-                let older = |own: &Record| own.opts_out() && own.stated_at() < record.stated_at();
+                let older =
+                    |own: &Statement| own.opts_out() && own.stated_at() < record.stated_at();
                 let since = records.revocation_threshold(
                     record,
                     *repeated_at,
                     self.supports(Feature::RepeatOrdering),
                 );
                 // An erasure's opt-out does not propagate, so a parent's later one replaces it.
-                let is_erased_before = |own: &Record| {
+                let is_erased_before = |own: &Statement| {
                     let is_later =
                         own.revision() < record.revision() && own.stated_at() <= record.stated_at();
                     self.erasures.wrote(key, own)
@@ -136,7 +137,7 @@ impl State {
     /// time of the person's most recent opt-out, and records that time as the last repetition of
     /// each older opt-out.
     fn sync_repeat_times(&mut self, namespace: NamespaceId, person: &[SubjectToken]) {
-        let last_stated = |record: &Record| record.stated_at().max(record.repeated_at());
+        let last_stated = |record: &Statement| record.stated_at().max(record.repeated_at());
         let mut opt_outs = Vec::new();
         for subject in person {
             let key = Key::new(namespace, subject.token);
@@ -261,7 +262,7 @@ impl Apply<'_> {
             // Keep a propagated opt-out if it may have been copied from an identifier that is still
             // linked. This is the case if that identifier has a record of its own for the same
             // purpose.
-            let has_source = |record: &Record| {
+            let has_source = |record: &Statement| {
                 others.iter().any(|other| {
                     let records = self.state.records.get(&other.key);
                     let other_record = records.selected(record.selector());
@@ -338,12 +339,13 @@ impl SubjectRecords<'_> {
     /// repetition.
     fn revocation_threshold(
         self,
-        opt_out: &Record,
+        opt_out: &Statement,
         repeated_at: Millis,
         ordering_enabled: bool,
     ) -> Millis {
-        let repeated_here =
-            |own: &Record| own.revision() == opt_out.revision() && own.repeated_at() == repeated_at;
+        let repeated_here = |own: &Statement| {
+            own.revision() == opt_out.revision() && own.repeated_at() == repeated_at
+        };
         let repeated_here =
             ordering_enabled && self.selected(opt_out.selector()).is_some_and(repeated_here);
         Millis(repeated_at.0 + u64::from(!repeated_here))
@@ -352,9 +354,9 @@ impl SubjectRecords<'_> {
     /// Returns whether a linked identifier's `opt_out` must be copied to this identifier. No copy
     /// is needed if this identifier has an opt-in that revokes the opt-out and is dated `since` or
     /// later.
-    fn lacks(self, registry: &Registry, opt_out: &Record, since: Millis) -> bool {
+    fn lacks(self, registry: &Registry, opt_out: &Statement, since: Millis) -> bool {
         let purpose = opt_out.purpose();
-        let is_revoking = |own: &Record| own.revokes(opt_out) && own.stated_at() >= since;
+        let is_revoking = |own: &Statement| own.revokes(opt_out) && own.stated_at() >= since;
         if self.at(purpose).is_some_and(is_revoking) {
             return false;
         }

@@ -2,8 +2,7 @@
 //!
 //! Most entries have one row, which the record itself describes.
 
-use crate::state::preferences::store::record::{ImportRange, Key, Selector};
-use crate::state::preferences::store::records::{Contribution, ContributionKind, Records};
+use crate::state::preferences::store::records::{Contribution, ContributionKind};
 use crate::{Millis, limits};
 
 /// Returns the date of an entry, or `None` if it has no rows.
@@ -48,38 +47,5 @@ pub fn add_row(
         let second = rows.remove(1);
         (rows[0].at, rows[0].imports) =
             (rows[0].at.max(second.at), rows[0].imports.union(second.imports));
-    }
-}
-
-impl Records {
-    pub(crate) fn entry_rows(&self, key: &Key, selector: Selector) -> Vec<Contribution> {
-        let Some(entry) = self.get(key).selected(selector).filter(|entry| entry.kind().is_entry())
-        else {
-            return Vec::new();
-        };
-        let mut rows = self.contributions(key).to_vec();
-        rows.retain(|row| row.belongs_to(selector));
-        if rows.is_empty() {
-            rows.push(Contribution {
-                kind: ContributionKind::Dated,
-                tag: selector.purpose.0,
-                is_bounce: selector.is_bounce(),
-                at: entry.stated_at(),
-                imports: entry.import_range(),
-            });
-        }
-        rows
-    }
-
-    pub(crate) fn set_entry_rows(&mut self, key: Key, selector: Selector, rows: &[Contribution]) {
-        let stored = if rows.len() > 1 { rows } else { &[] };
-        self.replace_contributions(key, |row| row.belongs_to(selector), stored.iter().copied());
-        if let Some(imports) = rows.iter().map(|row| row.imports).reduce(ImportRange::union)
-            && let Some(mut entry) = self.get(&key).selected(selector).copied()
-            && entry.import_range() != imports
-        {
-            entry.set_import_range(imports);
-            self.put(key, entry);
-        }
     }
 }

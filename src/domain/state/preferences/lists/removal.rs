@@ -2,7 +2,7 @@
 
 use super::entry_rows::entry_time;
 use crate::state::preferences::people::{derived::Derived, graph::Graph, sources::Source};
-use crate::state::preferences::store::record::{Key, Record, RecordKind, Selector};
+use crate::state::preferences::store::record::{Key, Selector, Statement, StatementKind};
 use crate::state::{
     State,
     apply::Apply,
@@ -54,7 +54,7 @@ impl State {
         set: &SetPreference,
         list: &ListName,
         purposes: &[PurposeId],
-    ) -> Vec<(NamespaceId, SubjectToken, RecordKind, Vec<PurposeId>)> {
+    ) -> Vec<(NamespaceId, SubjectToken, StatementKind, Vec<PurposeId>)> {
         // Remove only the opt-outs that the caller could have seen when making the request.
         let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
         let orphans = self.orphans(graph);
@@ -69,17 +69,17 @@ impl State {
                 let key = Key::new(partition, subject.token);
                 let records = self.records.get(&key);
                 // `begin_removal` turns an orphan into a kept entry.
-                let kind_of = |one: &Record| {
+                let kind_of = |one: &Statement| {
                     let mut copies = orphans.iter().map(|(.., copy)| copy);
                     if copies
                         .any(|copy| copy.key == key && copy.record.selector() == one.selector())
                     {
-                        RecordKind::Kept
+                        StatementKind::Kept
                     } else {
                         one.kind()
                     }
                 };
-                for kind in [RecordKind::OptOut, RecordKind::Kept, RecordKind::Bounce] {
+                for kind in [StatementKind::OptOut, StatementKind::Kept, StatementKind::Bounce] {
                     let mut listed = purposes.to_vec();
                     listed.retain(|id| {
                         records
@@ -136,7 +136,7 @@ impl Apply<'_> {
         let before = self.begin_removal(graph)?;
         let mut first = None;
         for (partition, subject, kind, purposes) in entries {
-            let is_bounce = kind == RecordKind::Bounce;
+            let is_bounce = kind == StatementKind::Bounce;
             if kind.is_entry() {
                 let key = Key::new(partition, subject.token);
                 for purpose in &purposes {
@@ -156,7 +156,7 @@ impl Apply<'_> {
                 service: &set.service,
                 event_id: if first.is_none() { self.command.event_id } else { self.derived_id() },
                 is_bounce,
-                derivation: (kind == RecordKind::Kept).then_some(Derivation::Kept),
+                derivation: (kind == StatementKind::Kept).then_some(Derivation::Kept),
                 follows: None,
             })?;
             first = first.or(Some(recorded));
@@ -187,14 +187,15 @@ impl Apply<'_> {
         let PendingUndo { partition, ref list, undone_by } = *undo;
         let state = &*self.state;
         let key = Key::new(partition, subject.token);
-        let entries = state.records.get(&key).iter().filter(|record| record.kind().is_entry());
+        let is_undone = |entry: &Statement| entry.kind().is_entry() && entry.is_undone(list);
         let rows = state.records.contributions(&key).iter().map(|row| row.imports);
-        let mut imports =
-            entries.map(Record::import_range).chain(rows).chain(state.records.link_imports(&key));
-        if !imports.any(|imports| imports.are_all_undone(&list.undone)) {
+        let has_undone_row = state.records.get(&key).iter().any(is_undone)
+            || rows
+                .chain(state.records.link_imports(&key))
+                .any(|imports| imports.are_all_undone(&list.undone));
+        if !has_undone_row {
             return Ok(());
         }
-        drop(imports);
         let mut before = self.begin_removal(Graph::unshared(
             state,
             list.owner,
@@ -203,8 +204,8 @@ impl Apply<'_> {
         ))?;
         for member in before.graph.heirs() {
             for subject in member.subjects(self.state, list.owner) {
-                self.remove_undone_entries(undo, &subject, RecordKind::OptOut)?;
-                self.remove_undone_entries(undo, &subject, RecordKind::Bounce)?;
+                self.remove_undone_entries(undo, &subject, StatementKind::OptOut)?;
+                self.remove_undone_entries(undo, &subject, StatementKind::Bounce)?;
             }
         }
         for rows in &mut before.rows {
@@ -217,13 +218,13 @@ impl Apply<'_> {
         &mut self,
         undo: &PendingUndo,
         subject: &SubjectToken,
-        kind: RecordKind,
+        kind: StatementKind,
     ) -> Result<(), Rejection> {
         let PendingUndo { partition, ref list, undone_by } = *undo;
         let key = Key::new(partition, subject.token);
-        let mut entries: Vec<Record> = self.state.records.get(&key).iter().copied().collect();
+        let mut entries: Vec<Statement> = self.state.records.get(&key).iter().copied().collect();
         entries.retain(|record| record.kind() == kind);
-        entries.sort_unstable_by_key(Record::purpose);
+        entries.sort_unstable_by_key(Statement::purpose);
         let mut ended = Vec::new();
         let mut redated = Derived::default();
         for entry in entries {
@@ -237,7 +238,7 @@ impl Apply<'_> {
                 None => ended.push(purpose),
                 Some(at) if at == entry.stated_at() => {}
                 Some(at) => {
-                    let record = Record::new(purpose, entry.kind(), undone_by, 0, at);
+                    let record = Statement::new(purpose, entry.kind(), undone_by, 0, at);
                     redated.set_always(list.owner, subject, &Source::new(self.state, key, record));
                 }
             }
@@ -249,7 +250,7 @@ impl Apply<'_> {
                 partition,
                 subject,
                 purposes: purposes.to_vec(),
-                is_bounce: kind == RecordKind::Bounce,
+                is_bounce: kind == StatementKind::Bounce,
                 evidence: None,
                 service: &ServiceName::none(),
                 event_id: self.derived_id(),

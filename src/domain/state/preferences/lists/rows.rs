@@ -7,8 +7,8 @@ use std::{cell::LazyCell, slice};
 
 use super::entry_rows::{add_row, entry_time};
 use crate::state::preferences::people::person::Subject;
-use crate::state::preferences::store::record::{ImportRange, Key, Record, Selector};
-use crate::state::preferences::store::records::{Contribution, ContributionKind, SubjectRecords};
+use crate::state::preferences::store::record::{ImportRange, Key, Selector, Statement};
+use crate::state::preferences::store::records::{Contribution, ContributionKind, StatementSet};
 use crate::state::{apply::Apply, registry::NamespaceId};
 use crate::{
     Detail, Event, EventId, EventKind, EventToken, ListName, ListRef, Millis, Namespace, Recorded,
@@ -135,7 +135,7 @@ impl Apply<'_> {
     pub fn dated<'r>(
         &self,
         row: &ListRow<'r>,
-        linked_opt_ins: &dyn Fn() -> Vec<Record>,
+        linked_opt_ins: &dyn Fn() -> StatementSet,
     ) -> ListRow<'r> {
         let stated_at = match row.stated_at {
             Some(at) => Some(self.row_time(row, at)),
@@ -200,7 +200,7 @@ impl Apply<'_> {
         let dates =
             row.purposes.iter().map(|purpose| match entries.selected(row.entry(*purpose)) {
                 Some(_) => None,
-                None => entries.at(*purpose).map(Record::stated_at),
+                None => entries.at(*purpose).map(Statement::stated_at),
             });
         dates.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
@@ -229,8 +229,11 @@ impl Apply<'_> {
         let consents = row
             .purposes
             .iter()
-            .flat_map(|purpose| SubjectRecords::of(&opt_ins).consents(&state.registry, *purpose));
-        consents.map(Record::stated_at).filter(|date| skewed.contains(*date)).fold(at, Millis::max)
+            .flat_map(|purpose| opt_ins.records().consents(&state.registry, *purpose));
+        consents
+            .map(Statement::stated_at)
+            .filter(|date| skewed.contains(*date))
+            .fold(at, Millis::max)
     }
 
     /// Adds an applied row to the earlier rows of the entries that it repeats.
@@ -242,8 +245,8 @@ impl Apply<'_> {
         let state = &*self.state;
         let opt_ins = LazyCell::new(|| state.opt_ins_of_person(&row.subject()));
         for (key, entry, rows) in &mut entries {
-            let is_later =
-                state.records.get(key).selected(*entry).map(Record::stated_at) > entry_time(rows);
+            let is_later = state.records.get(key).selected(*entry).map(Statement::stated_at)
+                > entry_time(rows);
             let is_dated = is_later || row.stated_at.is_some() && !row.keeps_time;
             let new = Contribution {
                 kind: if is_dated { ContributionKind::Dated } else { ContributionKind::Undated },
@@ -254,7 +257,8 @@ impl Apply<'_> {
             };
             add_row(rows, new, row.baseline(entry.purpose), |at| {
                 row.stated_at.is_none()
-                    && SubjectRecords::of(&opt_ins)
+                    && opt_ins
+                        .records()
                         .consents(&state.registry, entry.purpose)
                         .all(|opt_in| opt_in.stated_at() < at)
             });
@@ -283,7 +287,7 @@ impl Apply<'_> {
                     .filter_map(move |purpose| records(subject).selected(row.entry(*purpose)))
             });
             let newest = existing.max_by_key(|record| record.revision());
-            return newest.map(Record::unchanged).ok_or(Rejection::PurposesRequired);
+            return newest.map(Statement::unchanged).ok_or(Rejection::PurposesRequired);
         }
         let tokens = row
             .tokens
@@ -313,7 +317,7 @@ impl Apply<'_> {
     fn opted_in_since_listed(
         &self,
         row: &ListRow<'_>,
-        linked_opt_ins: &dyn Fn() -> Vec<Record>,
+        linked_opt_ins: &dyn Fn() -> StatementSet,
     ) -> bool {
         let state = &*self.state;
         let owner = state.namespaces.owner(row.partition);
@@ -324,12 +328,12 @@ impl Apply<'_> {
             identifier.iter().any(|subject| {
                 let listed = state.records.get(&Key::new(row.partition, subject.token));
                 let own = state.records.get(&Key::new(owner, subject.token));
-                let is_revoked = |listed: &Record| {
+                let is_revoked = |listed: &Statement| {
                     // If a phone number was imported as a hash or without a country code, it cannot
                     // be matched to its owner's opt-ins. So if such a token has no preference
                     // records, assume that the owner opted in after being added to the list. The
                     // row is then recorded as a new opt-out.
-                    let mut consents = [own, SubjectRecords::of(&others)]
+                    let mut consents = [own, others.records()]
                         .into_iter()
                         .flat_map(|all| all.consents(&state.registry, listed.purpose()));
                     !is_complete && own.iter().next().is_none()

@@ -6,7 +6,7 @@
 use std::{cell::LazyCell, collections::BTreeSet, slice};
 
 use super::graph::Graph;
-use crate::state::{State, preferences::store::record::Record, registry::NamespaceId};
+use crate::state::{State, preferences::store::record::Statement, registry::NamespaceId};
 use crate::{Change, Event, IdentifierType, Mark, Namespace, SubjectToken, TokenRole};
 
 /// A written type, and one of its other names that has links.
@@ -66,7 +66,7 @@ impl State {
         let is_unlinked = |subject: &SubjectToken, other: &IdentifierType| {
             let tokens = slice::from_ref(subject);
             let mut stored = self.records_by_partition(id, subject.token);
-            stored.any(|(_, records)| records.iter().any(Record::opts_out))
+            stored.any(|(_, records)| records.iter().any(Statement::opts_out))
                 // A marked identifier is never linked.
                 && self.mark(id, tokens) == Mark::Personal
                 && Graph::new(self, id, tokens, &[])

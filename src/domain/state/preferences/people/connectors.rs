@@ -5,11 +5,11 @@
 
 use super::graph::Graph;
 use super::links::{Identifier, Person};
-use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Pointer, PointerKind};
 use crate::state::{State, registry::NamespaceId};
 use crate::{Feature, IdentifierType, SubjectToken, Token, TokenRole, Unlink, limits};
 
-const ENDS: [RecordKind; 2] = [RecordKind::ConnectsFrom, RecordKind::ConnectsTo];
+const ENDS: [PointerKind; 2] = [PointerKind::ConnectsFrom, PointerKind::ConnectsTo];
 
 /// The target of a pointer that has been cleared.
 const NOBODY: [u8; 16] = [0; 16];
@@ -66,7 +66,7 @@ impl State {
         }
         for (key, ends) in pointers {
             for (kind, end) in ENDS.into_iter().zip(ends) {
-                self.records.put(key, Record::pointer(kind, end, id));
+                self.records.put_pointer(key, Pointer::new(kind, end, id));
             }
         }
     }
@@ -110,8 +110,8 @@ impl State {
     /// Points each number to itself, because its other user is unknown.
     pub(crate) fn note_reused_numbers(&mut self, id: NamespaceId, tokens: &[SubjectToken]) {
         for number in tokens.iter().filter(|one| one.identifier_type == IdentifierType::PHONE) {
-            let pointer = Record::pointer(RecordKind::ConnectsFrom, number.token, id);
-            self.records.put(Key::new(id, number.token), pointer);
+            let pointer = Pointer::new(PointerKind::ConnectsFrom, number.token, id);
+            self.records.put_pointer(Key::new(id, number.token), pointer);
         }
     }
 
@@ -127,8 +127,7 @@ impl State {
 
     /// Returns the two identifiers that a token has connected, if any.
     pub(crate) fn connected_by(&self, key: &Key) -> impl Iterator<Item = Token> {
-        let records = self.records.get(key).all();
-        let pointers = records.filter(|record| matches!(record.layer(), Layer::Connector(_)));
+        let pointers = self.records.get(key).pointers().filter(|pointer| pointer.is_connector());
         let ends = pointers.filter_map(|pointer| pointer.target(key.token(), key.namespace()));
         ends.filter(|end| end.bytes != NOBODY)
     }
@@ -137,7 +136,7 @@ impl State {
         if self.is_connector(&key) {
             let nobody = Token { bytes: NOBODY, ..key.token() };
             for kind in ENDS {
-                self.records.put(key, Record::pointer(kind, nobody, key.namespace()));
+                self.records.put_pointer(key, Pointer::new(kind, nobody, key.namespace()));
             }
         }
     }

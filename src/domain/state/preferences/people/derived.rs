@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::sources::{Source, Topic};
 use crate::state::preferences::store::records::SubjectRecords;
-use crate::state::preferences::{Key, Record};
+use crate::state::preferences::{Key, Statement};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
     Derivation, Detail, Event, EventId, EventKind, EventToken, Feature, ListName, ListRef, Millis,
@@ -54,7 +54,7 @@ impl State {
         &self,
         own: SubjectRecords<'a>,
         topic: &Topic,
-    ) -> impl Iterator<Item = &'a Record> {
+    ) -> impl Iterator<Item = &'a Statement> {
         own.iter().filter(move |record| {
             topic.is_part
                 && record.opts_in()

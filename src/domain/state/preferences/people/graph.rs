@@ -7,7 +7,7 @@ use hashbrown::{HashMap, HashSet};
 use smallvec::SmallVec;
 
 use super::links::Person;
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, PointerKind, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Namespace, SubjectToken, Token, limits};
 
@@ -90,7 +90,7 @@ impl Member {
     }
 
     /// Returns the member's active records in the whole family, in the same order on every node.
-    pub fn records(&self, state: &State) -> Vec<(Key, Record)> {
+    pub fn records(&self, state: &State) -> Vec<(Key, Statement)> {
         let mut all = Vec::new();
         for key in self.keys() {
             let partitions = state.records.of_token(key.token());
@@ -290,7 +290,7 @@ impl Graph {
                     self.add_ring(state, ring);
                 }
                 let phone = |token| SubjectToken::new(IdentifierType::PHONE, token);
-                if let Some(suffix) = state.pointer(id, token, RecordKind::SuffixToken) {
+                if let Some(suffix) = state.pointer(id, token, PointerKind::SuffixToken) {
                     self.add(state, id, &phone(suffix));
                 }
                 for found in state.records.numbers(token) {

@@ -9,7 +9,7 @@ use super::derived::Derived;
 use super::graph::Graph;
 use super::person::Subject;
 use super::sources::{Inheritance, Source, newest};
-use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Layer, Statement, StatementKind};
 use crate::state::preferences::write::change::SubjectChange;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, EventId, Rejection, SubjectToken};
@@ -73,14 +73,14 @@ impl State {
     /// statements, which then spread like any other.
     pub fn due_inheritances(&self, graph: &Graph) -> Vec<Inheritance> {
         let orphans = self.orphans(graph);
-        let keep = |(key, record): (Key, Record)| {
+        let keep = |(key, record): (Key, Statement)| {
             let mut copies = orphans.iter().map(|(.., copy)| copy);
             let is_orphan =
                 copies.any(|copy| copy.key == key && copy.record.selector() == record.selector());
             let kind = match record.kind() {
-                RecordKind::Inherited if is_orphan => RecordKind::Kept,
-                RecordKind::InheritedSignal if is_orphan => RecordKind::KeptSignal,
-                RecordKind::InheritedPart if is_orphan => RecordKind::KeptPart,
+                StatementKind::Inherited if is_orphan => StatementKind::Kept,
+                StatementKind::InheritedSignal if is_orphan => StatementKind::KeptSignal,
+                StatementKind::InheritedPart if is_orphan => StatementKind::KeptPart,
                 other => other,
             };
             (key, record.with_kind(kind))
@@ -102,7 +102,7 @@ impl State {
             return false;
         }
         // A write that named a device has given it the whole opt-out.
-        let is_same = |record: &Record| {
+        let is_same = |record: &Statement| {
             record.layer() != Layer::Inherited
                 && record.opts_out()
                 && (record.event_id(), record.purpose())
@@ -119,8 +119,9 @@ impl State {
         }
         let mut repeated = None;
         for held in self.held(id, heir.token, &source.topic) {
-            let is_between =
-                |opt_in: &Record| opt_in.revokes(&held.record) && !opt_in.outranks(&source.record);
+            let is_between = |opt_in: &Statement| {
+                opt_in.revokes(&held.record) && !opt_in.outranks(&source.record)
+            };
             let broader = self.opt_ins_above(own, &source.topic);
             if own.consents(&self.registry, purpose).chain(broader).any(is_between) {
                 continue;
@@ -221,7 +222,7 @@ impl Apply<'_> {
         for Subject { partition: id, tokens, .. } in state.local_subjects(&change.subject()) {
             for heir in tokens {
                 for (purpose, kind) in change.record_kinds().filter(|(_, kind)| !kind.opts_in()) {
-                    let record = Record::new(
+                    let record = Statement::new(
                         purpose,
                         kind,
                         event,
@@ -232,7 +233,7 @@ impl Apply<'_> {
                         from_parent: true,
                         ..Source::new(state, Key::new(id, heir.token), record)
                     };
-                    if kind != RecordKind::SignalOptOut
+                    if kind != StatementKind::SignalOptOut
                         || state.held(id, heir.token, &source.topic).next().is_none()
                     {
                         state.keep(&mut changes, id, heir, &source);

@@ -2,19 +2,14 @@
 //!
 //! A mark is a record without an event, so gates receive it and an erasure keeps it.
 
-use uuid::Uuid;
-
 use super::graph::Graph;
 use super::sources::{Inheritance, Source, Topic};
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, StoredMark};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
-    Detail, Event, EventId, EventKind, IdentifierType, Mark, Millis, Namespace, Rejection,
-    Revision, SubjectToken, Unlink, registry::PurposeId,
+    Detail, Event, EventId, EventKind, IdentifierType, Mark, Namespace, Rejection, Revision,
+    SubjectToken, Unlink, registry::PurposeId,
 };
-
-/// A mark record stores the mark in this many bits, and [`State::shared_until`] above them.
-const MARK_BITS: u32 = 2;
 
 impl State {
     /// Returns the mark of each identifier among `tokens`.
@@ -44,27 +39,20 @@ impl State {
         keys.flatten()
     }
 
-    /// Returns the number that a token's mark record stores in place of a time.
-    fn mark_number(&self, key: &Key) -> Option<u64> {
-        let record = self.records.get(key).all().find(|record| record.kind() == RecordKind::Mark);
-        record.map(|record| record.stated_at().0)
-    }
-
     /// Returns whether staff have given a token any mark, even [`Mark::Personal`].
     pub(super) fn has_mark_record(&self, key: &Key) -> bool {
-        self.mark_number(key).is_some()
+        self.records.get(key).mark().is_some()
     }
 
     fn stored_mark(&self, key: &Key) -> Mark {
-        let number = self.mark_number(key).map(|number| number & ((1 << MARK_BITS) - 1));
-        let number = number.and_then(|number| i32::try_from(number).ok());
-        number.and_then(|number| Mark::try_from(number).ok()).unwrap_or(Mark::Personal)
+        self.records.get(key).mark().map_or(Mark::Personal, StoredMark::mark)
     }
 
     /// Returns the revision at which an identifier stopped being shared or reused, or 0.
     pub(crate) fn shared_until(&self, id: NamespaceId, identifier: &[SubjectToken]) -> Revision {
         let keys = self.own_and_parent_keys(id, identifier);
-        keys.filter_map(|key| self.mark_number(&key)).max().unwrap_or(0) >> MARK_BITS
+        let marks = keys.filter_map(|key| self.records.get(&key).mark());
+        marks.map(StoredMark::shared_until).max().unwrap_or(0)
     }
 
     /// Like [`Self::is_reused_number`], but ignores the parent namespace.
@@ -100,12 +88,9 @@ impl State {
                 if self.is_reused_here(id, subject) || self.stored_mark(&key) == Mark::Shared {
                     event.revision
                 } else {
-                    self.mark_number(&key).unwrap_or(0) >> MARK_BITS
+                    self.records.get(&key).mark().map_or(0, StoredMark::shared_until)
                 };
-            let number = Millis(shared_until << MARK_BITS | mark as u64);
-            let record =
-                Record::new(PurposeId::ROOT, RecordKind::Mark, EventId(Uuid::nil()), 0, number);
-            self.records.put(key, record);
+            self.records.put_mark(key, StoredMark::new(mark, shared_until));
             self.clear_connector(key);
         }
     }

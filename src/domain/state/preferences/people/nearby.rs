@@ -65,8 +65,10 @@ impl State {
         partition: NamespaceId,
         tokens: &[SubjectToken],
     ) -> bool {
+        let is_opt_in =
+            |record: Record<'_>| matches!(record, Record::Statement(one) if one.opts_in());
         let has_more = |token: Token| {
-            self.records.of_token(token).any(|(_, records)| !records.all().all(Record::opts_in))
+            self.records.of_token(token).any(|(_, records)| !records.all().all(is_opt_in))
                 || self.records.numbers(token).next().is_some()
                 || self.records.attachments(token).next().is_some()
         };

@@ -2,7 +2,7 @@
 //! source, so any statement of a linked identifier for the same purpose counts as one.
 
 use super::{derived::Derived, graph::Graph, links::Identifier, sources::Source};
-use crate::state::preferences::store::record::{Key, Record};
+use crate::state::preferences::store::record::{Key, Statement};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{EventId, Rejection, SubjectToken, Token};
 
@@ -39,12 +39,12 @@ impl State {
             let before = others.iter().map(|one| one.key.token()).chain([token]);
             let separated: Vec<Token> = before.filter(|one| !person.contains(one)).collect();
             for (partition, records) in self.records_by_partition(id, other.key.token()) {
-                let is_source = |source: Token, copy: &Record| {
+                let is_source = |source: Token, copy: &Statement| {
                     let records = self.records.get(&Key::new(partition, source));
                     let record = records.selected(copy.selector());
                     record.is_some_and(|record| !record.kind().is_linked())
                 };
-                let loses_source = |copy: &&Record| {
+                let loses_source = |copy: &&Statement| {
                     separated.iter().any(|source| is_source(*source, copy))
                         || !person.iter().any(|source| is_source(*source, copy))
                 };

@@ -10,7 +10,7 @@
 use std::iter;
 
 use crate::state::preferences::store::{
-    record::{Key, Record, RecordKind},
+    record::{Key, Pointer, PointerKind},
     records::Number,
 };
 use crate::state::{State, fold::inconsistent, registry::NamespaceId};
@@ -39,16 +39,16 @@ impl State {
         if self.supports(Feature::Inheritance) { subject.clone() } else { subject.without_parent() }
     }
 
-    pub(super) fn pointer(&self, id: NamespaceId, from: Token, kind: RecordKind) -> Option<Token> {
+    pub(super) fn pointer(&self, id: NamespaceId, from: Token, kind: PointerKind) -> Option<Token> {
         let within =
-            if kind == RecordKind::SuffixToken { id } else { self.namespaces.parent(id)? };
-        let mut records = self.records.get(&Key::new(id, from)).all();
-        records.find(|record| record.kind() == kind)?.target(from, within)
+            if kind == PointerKind::SuffixToken { id } else { self.namespaces.parent(id)? };
+        let mut pointers = self.records.get(&Key::new(id, from)).pointers();
+        pointers.find(|pointer| pointer.kind == kind)?.target(from, within)
     }
 
     /// Returns a child's own tokens for a shared token.
     pub fn child_tokens(&self, child: NamespaceId, shared: Token) -> impl Iterator<Item = Token> {
-        let next = move |from: &Token| self.pointer(child, *from, RecordKind::ChildToken);
+        let next = move |from: &Token| self.pointer(child, *from, PointerKind::ChildToken);
         iter::successors(next(&shared), next).take(limits::MAX_CHILD_NAMESPACES)
     }
 
@@ -62,12 +62,12 @@ impl State {
                 self.namespaces.parent(id) == Some(parent)
                     && self
                         .child_tokens(id, token)
-                        .any(|own| self.pointer(id, own, RecordKind::ParentToken) == Some(token))
+                        .any(|own| self.pointer(id, own, PointerKind::ParentToken) == Some(token))
             };
             self.records.linked_in(token).any(is_parent)
                 || self.records.of_token(token).any(|(id, _)| is_parent(id) || starts_chain(id))
         };
-        self.pointer(child, token, RecordKind::ParentToken)
+        self.pointer(child, token, PointerKind::ParentToken)
             .or_else(|| Some(subject.in_parent(parent.0)?.token))
             .or_else(|| is_shared().then_some(token))
     }
@@ -101,7 +101,7 @@ impl State {
     fn new_pair(&self, child: NamespaceId, subject: &SubjectToken) -> Option<(NamespaceId, Token)> {
         let parent = self.namespaces.parent(child)?;
         let shared = subject.in_parent(parent.0)?.token;
-        let is_new = self.pointer(child, subject.token, RecordKind::ParentToken).is_none()
+        let is_new = self.pointer(child, subject.token, PointerKind::ParentToken).is_none()
             && self.child_tokens(child, shared).count() < limits::MAX_CHILD_NAMESPACES;
         is_new.then_some((parent, shared))
     }
@@ -147,13 +147,13 @@ impl State {
                 let chain: Vec<Token> =
                     iter::once(shared).chain(self.child_tokens(id, shared)).collect();
                 let mut point = |from, kind, to| {
-                    self.records.put(Key::new(id, from), Record::pointer(kind, to, parent));
+                    self.records.put_pointer(Key::new(id, from), Pointer::new(kind, to, parent));
                 };
-                point(subject.token, RecordKind::ParentToken, shared);
+                point(subject.token, PointerKind::ParentToken, shared);
                 if let Some(last) = chain.last()
                     && !chain.contains(&subject.token)
                 {
-                    point(*last, RecordKind::ChildToken, subject.token);
+                    point(*last, PointerKind::ChildToken, subject.token);
                 }
                 self.point_to_suffix(parent, shared);
             }
@@ -171,7 +171,7 @@ impl State {
         if self.records.of_token(suffix).next().is_some() {
             for number in self.records.numbers(suffix).collect::<Vec<_>>() {
                 let key = Key::new(id, Token { bytes: number.token, ..suffix });
-                self.records.put(key, Record::pointer(RecordKind::SuffixToken, suffix, id));
+                self.records.put_pointer(key, Pointer::new(PointerKind::SuffixToken, suffix, id));
             }
         }
     }

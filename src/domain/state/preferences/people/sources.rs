@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::graph::Graph;
 use super::person::Subject;
 use crate::state::preferences::store::{
-    record::{Key, Layer, Record, RecordKind},
-    records::SubjectRecords,
+    record::{Key, Layer, PointerKind, Record, Statement},
+    records::{StatementSet, SubjectRecords},
 };
 use crate::state::{State, registry::NamespaceId};
 use crate::{ListName, Millis, SubjectToken, Token, calling_codes, registry::PurposeId};
@@ -20,7 +20,7 @@ pub struct Topic {
     pub(crate) purpose: PurposeId,
     /// Set only when an undo changes the date of a bounce, because nobody inherits one.
     pub is_bounce: bool,
-    /// See [`Record::is_part`].
+    /// See [`Statement::is_part`].
     pub is_part: bool,
 }
 
@@ -29,10 +29,12 @@ pub struct Topic {
 pub struct Source {
     pub topic: Topic,
     pub key: Key,
-    pub record: Record,
+    pub record: Statement,
     pub from_parent: bool,
     /// Whether this is the result of [`Self::narrowed`].
     pub is_narrowed: bool,
+    /// The member, and the index among its records, in the input of [`Graph::inheritances_from`].
+    pub origin: Option<(usize, usize)>,
 }
 
 /// The tokens of one person in one namespace, and the statements that apply to all of them.
@@ -43,11 +45,11 @@ pub struct Inheritance {
 }
 
 impl Source {
-    pub fn new(state: &State, key: Key, mut record: Record) -> Self {
+    pub fn new(state: &State, key: Key, mut record: Statement) -> Self {
         let list = state.namespaces.list_info(key.namespace()).map(|list| list.name.clone());
         if list.is_some() {
-            // In a list, the field holds a range of imports instead of the time of a repeat.
-            record.set_extra_time(Millis(0));
+            // A list's opt-out is inherited with its own date. See `Statement::repeated_at`.
+            record = record.with_repeat(Millis(0));
         }
         let topic = Topic {
             list,
@@ -56,7 +58,7 @@ impl Source {
             is_bounce: record.is_bounce(),
             is_part: record.is_part(),
         };
-        Self { topic, key, record, from_parent: false, is_narrowed: false }
+        Self { topic, key, record, from_parent: false, is_narrowed: false, origin: None }
     }
 
     pub fn time(&self) -> Millis {
@@ -109,11 +111,17 @@ impl State {
     pub fn may_inherit(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> bool {
         let inherits = |(id, records): (NamespaceId, SubjectRecords<'_>)| {
             records.all().any(|record| {
+                let (layer, repeated_at) = match record {
+                    Record::Statement(one) | Record::Pending(one) => {
+                        (one.layer(), one.repeated_at())
+                    }
+                    Record::Tombstone(one) => (one.layer(), one.repeated_at()),
+                    Record::Pointer(pointer) => return pointer.kind == PointerKind::SuffixToken,
+                    Record::Mark(_) => return false,
+                };
                 // A backdated opt-in can fall between an opt-out and its repeat.
-                let is_repeated = id == partition && record.repeated_at() > Millis(0);
-                record.layer() == Layer::Inherited
-                    || record.kind() == RecordKind::SuffixToken
-                    || is_repeated && records.iter().any(Record::opts_in)
+                let is_repeated = id == partition && repeated_at > Millis(0);
+                layer == Layer::Inherited || is_repeated && records.iter().any(Statement::opts_in)
             })
         };
         self.may_have_links(partition, tokens) && !self.is_uniform_person(partition, tokens)
@@ -142,13 +150,13 @@ impl State {
     }
 
     /// Returns the opt-ins of a subject and of its linked identifiers, in arbitrary order.
-    pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> Vec<Record> {
+    pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> StatementSet {
         let id = self.namespaces.owner(subject.partition);
         let tokens = subject.tokens;
         if !self.may_inherit(id, tokens) {
             let own =
                 tokens.iter().flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());
-            return own.copied().filter(Record::opts_in).collect();
+            return own.copied().filter(Statement::opts_in).collect();
         }
         let members = Graph::new(self, id, tokens, subject.children).members;
         let records = members.iter().flat_map(|member| member.records(self));
@@ -158,7 +166,7 @@ impl State {
     }
 
     /// Returns whether a record is an opt-out that no erasure or bounce wrote.
-    pub fn is_inheritable(&self, key: &Key, record: &Record) -> bool {
+    pub fn is_inheritable(&self, key: &Key, record: &Statement) -> bool {
         record.opts_out()
             && !matches!(record.layer(), Layer::Erasure | Layer::Bounce)
             && !self.erasures.wrote(key, record)
@@ -231,16 +239,17 @@ impl Graph {
     pub fn inheritances_from(
         &self,
         state: &State,
-        records: &dyn Fn(usize) -> Vec<(Key, Record)>,
+        records: &dyn Fn(usize) -> Vec<(Key, Statement)>,
     ) -> Vec<Inheritance> {
         let mut stated = Stated::new();
         for at in 0..self.members.len() {
-            for (key, record) in records(at) {
+            for (index, (key, record)) in records(at).into_iter().enumerate() {
                 if state.is_inheritable(&key, &record) {
                     let sources =
                         stated.entry(state.namespaces.owner(key.namespace())).or_default();
                     if record.layer() != Layer::Inherited {
-                        sources.push((at, Source::new(state, key, record)));
+                        let origin = Some((at, index));
+                        sources.push((at, Source { origin, ..Source::new(state, key, record) }));
                     }
                 }
             }

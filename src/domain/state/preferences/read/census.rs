@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use super::decide::{DecisionQuery, Reason};
 use crate::state::State;
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Key, Record};
+use crate::state::preferences::store::record::{Key, Statement};
 use crate::state::registry::NamespaceId;
 use crate::{
     ids::{Millis, Revision},
@@ -86,7 +86,7 @@ impl State {
         self.for_each_person(&subject, |owner, keys| {
             let records = || keys.iter().flat_map(|key| self.records.get(key).iter());
             let tokens = || keys.iter().map(subject).collect::<Vec<_>>();
-            if records().any(Record::opts_in) {
+            if records().any(Statement::opts_in) {
                 let typed = keys.iter().map(|key| match self.linked_type(key.token()) {
                     Some(name) => SubjectToken::new(name, key.token()),
                     None => subject(key),

@@ -3,7 +3,7 @@
 use super::merge::{MergedSubject, RecordView};
 use super::precedence::{Denial, newer};
 use crate::state::State;
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Statement, StatementKind};
 use crate::state::registry::NamespaceId;
 use crate::{
     change::Override,
@@ -86,10 +86,10 @@ pub struct DecisionQuery<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Finding<'a> {
     Denied(Denial<'a>),
-    Unconfirmed(&'a Record),
+    Unconfirmed(&'a Statement),
     DefaultDeny,
     Overridden(EventId),
-    OptedIn(&'a Record),
+    OptedIn(&'a Statement),
     DefaultAllow,
 }
 
@@ -182,7 +182,7 @@ impl State {
     ///
     /// An override for a single person applies only to opt-outs that predate its proposal. If the
     /// person opts out again afterward, the opt-out is enforced.
-    pub fn suspends(&self, active_override: &Override, opt_out: &Record) -> bool {
+    pub fn suspends(&self, active_override: &Override, opt_out: &Statement) -> bool {
         let stated_at = opt_out.stated_at().max(opt_out.repeated_at());
         active_override.terms.subject.is_none()
             || !self.supports(Feature::NewerOptOutsBeatOverrides)
@@ -262,7 +262,7 @@ impl Evaluation<'_> {
             None => view.deciding_record(&self.state.registry, self.id),
         };
         match (suspended_by, record) {
-            (_, Some(record)) if record.kind() == RecordKind::Unconfirmed => {
+            (_, Some(record)) if record.kind() == StatementKind::Unconfirmed => {
                 Finding::Unconfirmed(record)
             }
             (None, Some(record)) if self.is_consent(record, default_denies) => {
@@ -282,8 +282,9 @@ impl Evaluation<'_> {
         view: RecordView<'r>,
     ) -> Option<Denial<'r>> {
         let was_erased = self.has_overrides && self.state.was_erased(self.namespace, tokens);
-        let is_enforced =
-            |at, record: &Record| was_erased || self.override_for(&tokens[0], at, record).is_none();
+        let is_enforced = |at, record: &Statement| {
+            was_erased || self.override_for(&tokens[0], at, record).is_none()
+        };
         let mut newest = None;
         self.state.for_each_denial(view, self.id, &is_enforced, |found| {
             newest = Some(found.or_newer(newest));
@@ -308,7 +309,7 @@ impl Evaluation<'_> {
         &self,
         token: &SubjectToken,
         denied: PurposeId,
-        record: &Record,
+        record: &Statement,
     ) -> Option<EventId> {
         if !self.has_overrides || !record.opts_out() {
             return None;
@@ -330,7 +331,7 @@ impl Evaluation<'_> {
     ///
     /// - The descendant has its own consent text.
     /// - The descendant was registered or redefined after the opt-in.
-    fn is_consent(&self, opt_in: &Record, denied_by_default: bool) -> bool {
+    fn is_consent(&self, opt_in: &Statement, denied_by_default: bool) -> bool {
         let registry = &*self.state.registry;
         let id = self.id;
         let is_covered = || {
@@ -389,11 +390,11 @@ impl Evaluation<'_> {
         }
     }
 
-    fn verdict(&self, decision: Decision, reason: Reason, record: Option<&Record>) -> Verdict {
+    fn verdict(&self, decision: Decision, reason: Reason, record: Option<&Statement>) -> Verdict {
         Verdict {
             decision,
             reason,
-            event_id: record.map(Record::event_id),
+            event_id: record.map(Statement::event_id),
             revision: self.state.revision,
             evaluated_at: self.at,
             override_id: None,

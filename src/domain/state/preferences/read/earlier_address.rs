@@ -4,22 +4,22 @@
 use super::last_word::{Checked, Consent, OWNERS};
 use super::merge::{MergedRecords, RecordView};
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Companions, Layer, Record};
+use crate::state::preferences::store::record::{Companions, Layer, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Millis, SubjectToken, TokenRole, registry::PurposeId};
 
 pub(super) struct EarlierConsent {
     /// The opt-in that allows the purpose.
-    pub opt_in: Record,
+    pub opt_in: Statement,
     /// The address's opt-outs, without those that may be another person's.
-    revoked: Vec<Record>,
+    revoked: Vec<Statement>,
     pub consents: Vec<Consent>,
 }
 
 impl EarlierConsent {
     /// Returns whether a record is an opt-out that was inherited after this consent had revoked it.
-    pub fn has_revoked(&self, record: &Record) -> bool {
-        let is_same = |revoked: &Record| {
+    pub fn has_revoked(&self, record: &Statement) -> bool {
+        let is_same = |revoked: &Statement| {
             revoked.purpose() == record.purpose() && revoked.last_stated() >= record.stated_at()
         };
         is_inherited(record)
@@ -29,7 +29,7 @@ impl EarlierConsent {
     }
 }
 
-fn is_inherited(record: &Record) -> bool {
+fn is_inherited(record: &Statement) -> bool {
     record.layer() == Layer::Inherited
 }
 
@@ -48,7 +48,7 @@ impl State {
         &self,
         view: RecordView<'_>,
         purpose: PurposeId,
-        is_omitted: impl Fn(&Record) -> bool,
+        is_omitted: impl Fn(&Statement) -> bool,
     ) -> bool {
         let remaining = MergedRecords::of(view).without(is_omitted);
         self.newest_denial(remaining.view(view.at), purpose).is_some()
@@ -84,7 +84,7 @@ impl State {
             let stored = records(tokens);
             let stored = self.identifier_view(id, tokens, &stored, address.view.at);
             // An earlier address may have bounced since.
-            let wishes = MergedRecords::of(stored).without(Record::is_bounce);
+            let wishes = MergedRecords::of(stored).without(Statement::is_bounce);
             let view = wishes.view(stored.at);
             // A consent at another address could be a partner's.
             if self.is_denied_without(view, purpose, is_inherited) {
@@ -148,7 +148,7 @@ impl State {
         // An opt-out that arrived later through a link may be that of a partner.
         let names_account =
             opt_in.companions().is_some_and(|named| named.intersects(Companions::ACCOUNT));
-        let is_own = |one: &Record| {
+        let is_own = |one: &Statement| {
             names_account || !is_inherited(one) || one.revision() < opt_in.revision()
         };
         let all = view.own.iter().chain(view.listed.iter());

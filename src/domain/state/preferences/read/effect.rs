@@ -3,7 +3,7 @@
 use super::decide::{DecisionQuery, Reason};
 use super::query::StoredPreference;
 use crate::state::State;
-use crate::state::preferences::store::record::{Key, Record};
+use crate::state::preferences::store::record::{Key, Statement};
 use crate::{IdentifierType, Millis, PurposeName, ServiceName, SubjectToken};
 
 /// The effect of a stored preference at one time. See `Standing` in `watch.proto`.
@@ -36,7 +36,7 @@ impl State {
         } else {
             let records = self.records.get(&Key::new(namespace, stored.token));
             let opt_outs = records.opt_outs(id, stored.from_signal);
-            effect.opted_out_at = opt_outs.map(Record::last_stated).max();
+            effect.opted_out_at = opt_outs.map(Statement::last_stated).max();
         }
         if stored.change == crate::Change::OptIn {
             let (_, merged) = subject.first.as_ref()?;

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::decide::DecisionQuery;
 use super::merge::MergedSubject;
 use crate::state::State;
-use crate::state::preferences::Record;
+use crate::state::preferences::Statement;
 use crate::{
     command::{Change, Decision},
     event::{Event, EventKind, EventToken},
@@ -79,7 +79,7 @@ impl State {
         let has_opt_in = |one: &EventToken| {
             self.records
                 .of_token(one.subject.token)
-                .any(|(_, records)| records.iter().any(Record::opts_in))
+                .any(|(_, records)| records.iter().any(Statement::opts_in))
         };
         if event.kind == EventKind::Released
             || event.derivation.is_some() && event.tokens.iter().any(has_opt_in)

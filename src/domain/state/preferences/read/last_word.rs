@@ -5,7 +5,7 @@ use super::decide::{Reason, Verdict};
 use super::merge::{MergedRecords, MergedSubject, RecordView};
 use super::precedence::Denial;
 use crate::state::State;
-use crate::state::preferences::store::record::{Companions, Record};
+use crate::state::preferences::store::record::{Companions, Statement};
 use crate::state::registry::NamespaceId;
 use crate::{Decision, Mark, Millis, SubjectToken, registry::PurposeId};
 
@@ -21,7 +21,7 @@ pub(super) struct Checked<'t, 'r> {
 
 /// An address's opt-in, and the kinds of identifiers that its request also named.
 pub(super) struct Consent {
-    pub record: Record,
+    pub record: Statement,
     pub companions: Companions,
 }
 
@@ -101,7 +101,7 @@ impl State {
             for of_address in &consents {
                 let counted =
                     of_address.iter().filter(|one| !is_erased && one.counts_for(kind, consenting));
-                let wishes = MergedRecords::of(other.view).without(Record::is_bounce);
+                let wishes = MergedRecords::of(other.view).without(Statement::is_bounce);
                 extended.push((other.tokens, wishes.extended(counted.map(|one| &one.record))));
             }
         }
@@ -116,7 +116,7 @@ impl State {
         purpose: PurposeId,
         at: Millis,
         find: impl Fn(RecordView<'_>) -> Option<Denial<'_>>,
-    ) -> Vec<Option<Record>> {
+    ) -> Vec<Option<Statement>> {
         let extended = self.extend_consent(subject, purpose, at);
         let evaluated = extended.as_ref().unwrap_or(subject);
         let denial_of = |own: &[SubjectToken]| {
@@ -131,7 +131,7 @@ impl State {
 
     pub(super) fn has_consent(&self, view: RecordView<'_>, purpose: PurposeId) -> bool {
         self.newest_denial(view, purpose).is_none()
-            && view.deciding_record(&self.registry, purpose).is_some_and(Record::opts_in)
+            && view.deciding_record(&self.registry, purpose).is_some_and(Statement::opts_in)
     }
 
     /// Returns an address's valid opt-ins to the purpose, its ancestors, and the other purposes of
@@ -156,7 +156,7 @@ impl State {
                 && record.valid_until().is_none_or(|end| end > address.view.at)
                 && record.revision() > registry.consent_since(record.purpose())
         });
-        let consent = |record: &Record| Consent {
+        let consent = |record: &Statement| Consent {
             record: *record,
             companions: match record.companions() {
                 _ if is_contested || record.revision() < shared_until => Companions::ALL,
@@ -178,7 +178,7 @@ impl State {
     }
 
     /// Returns whether the evidence of an opt-in shows that its request named only one identifier.
-    fn named_only(&self, opt_in: &Record, identifier: &[SubjectToken]) -> bool {
+    fn named_only(&self, opt_in: &Statement, identifier: &[SubjectToken]) -> bool {
         self.evidence.get(opt_in.revision()).is_some_and(|entry| {
             entry.tokens.iter().all(|token| identifier.iter().any(|own| own.token == *token))
         })
@@ -195,7 +195,7 @@ impl State {
         let Some(deciding) = self.registry.deciding_type(purpose) else {
             return false;
         };
-        let is_old = |record: &Record| record.opts_in() && record.companions().is_none();
+        let is_old = |record: &Statement| record.opts_in() && record.companions().is_none();
         !subject.others.is_empty()
             && subject.identifiers().any(|(tokens, merged)| {
                 let view = self.identifier_view(subject.namespace, tokens, merged, Millis(0));

@@ -1,8 +1,10 @@
 //! Merges an identifier's records from all of its tokens and from imported lists.
 
 use crate::state::State;
-use crate::state::preferences::store::record::{Companions, Key, Record, RecordKind, Selector};
-use crate::state::preferences::store::records::{Records, SubjectRecords};
+use crate::state::preferences::store::record::{
+    Companions, Key, Selector, Statement, StatementKind,
+};
+use crate::state::preferences::store::records::{Records, StatementSet, SubjectRecords};
 use crate::state::registry::NamespaceId;
 use crate::{
     feature::Feature,
@@ -30,11 +32,11 @@ pub struct RecordView<'a> {
 #[derive(Default)]
 pub struct MergedRecords {
     pub is_populated: bool,
-    own: Vec<Record>,
-    inherited: Vec<Record>,
+    own: StatementSet,
+    inherited: StatementSet,
     /// Opt-outs from imported lists, and opt-outs that were matched by the last digits of the
     /// person's phone number instead of the full number.
-    listed: Vec<Record>,
+    listed: StatementSet,
 }
 
 /// The merged records of each identifier of a subject.
@@ -68,7 +70,7 @@ impl Records {
         let mut merged = MergedRecords { is_populated: true, ..MergedRecords::default() };
         let parent = state.namespaces.parent(namespace);
         for subject in tokens {
-            let mut add = |namespace, token, mut stated: Option<&mut Vec<Record>>| {
+            let mut add = |namespace, token, mut stated: Option<&mut StatementSet>| {
                 let partitions = self.of_token(token);
                 for (id, records) in partitions.filter(|(id, _)| owner(*id) == namespace) {
                     if let Some(stated) = &mut stated
@@ -100,7 +102,7 @@ impl Records {
             }
         }
         // The order of partitions differs between nodes.
-        merged.listed.sort_unstable_by_key(Record::selector);
+        merged.listed.sort();
         merged
     }
 
@@ -200,9 +202,9 @@ impl MergedRecords {
         }
     }
 
-    pub(super) fn without(mut self, is_omitted: impl Fn(&Record) -> bool) -> Self {
-        self.own.retain(|record| !is_omitted(record));
-        self.listed.retain(|record| !is_omitted(record));
+    pub(super) fn without(mut self, is_omitted: impl Fn(&Statement) -> bool) -> Self {
+        self.own.remove(&is_omitted);
+        self.listed.remove(&is_omitted);
         self
     }
 
@@ -214,15 +216,15 @@ impl MergedRecords {
     }
 
     /// Returns the records as if the identifier had made these statements.
-    pub(super) fn extended<'a>(mut self, statements: impl Iterator<Item = &'a Record>) -> Self {
+    pub(super) fn extended<'a>(mut self, statements: impl Iterator<Item = &'a Statement>) -> Self {
         // An opt-out moves aside as it does in storage, so that precedence sees both records.
-        for record in &mut self.own {
+        for record in self.own.iter_mut() {
             if record.selector() == Selector::stated(record.purpose()) && record.opts_out() {
-                *record = record.with_kind(RecordKind::Separate);
+                *record = record.with_kind(StatementKind::Separate);
             }
         }
         let own = std::mem::take(&mut self.own);
-        keep_newest(&mut self.own, own.iter());
+        keep_newest(&mut self.own, own.records().iter());
         keep_newest(&mut self.own, statements);
         self
     }
@@ -230,29 +232,30 @@ impl MergedRecords {
     /// Keeps an opt-out in force that was repeated after an opt-in under another token. Such a
     /// repeat only updated a timestamp, which precedence considers for listed records alone.
     fn honor_repeats(&mut self) {
-        let repeated = self.own.iter().filter(|opt_out| {
-            let is_between = |opt_in: &Record| {
+        let repeated = self.own.records().iter().filter(|opt_out| {
+            let is_between = |opt_in: &Statement| {
                 opt_in.revokes(opt_out) && opt_in.stated_at() < opt_out.repeated_at()
             };
-            opt_out.opts_out() && self.own.iter().any(is_between)
+            opt_out.opts_out() && self.own.records().iter().any(is_between)
         });
         keep_newest(&mut self.listed, repeated);
-        self.listed.sort_unstable_by_key(Record::selector);
+        self.listed.sort();
     }
 
     pub fn view(&self, at: Millis) -> RecordView<'_> {
         RecordView {
-            own: SubjectRecords::of(&self.own),
-            inherited: SubjectRecords::of(&self.inherited),
-            listed: SubjectRecords::of(&self.listed),
+            own: self.own.records(),
+            inherited: self.inherited.records(),
+            listed: self.listed.records(),
             at,
         }
     }
 }
 
-fn keep_newest<'a>(newest: &mut Vec<Record>, records: impl Iterator<Item = &'a Record>) {
+fn keep_newest<'a>(newest: &mut StatementSet, records: impl Iterator<Item = &'a Statement>) {
     for record in records {
-        match newest.iter_mut().find(|kept| kept.selector() == record.selector()) {
+        let found = newest.iter_mut().find(|kept| kept.selector() == record.selector());
+        match found {
             Some(found) if rank(found) < rank(record) => *found = *record,
             Some(_) => {}
             None => newest.push(*record),
@@ -262,7 +265,7 @@ fn keep_newest<'a>(newest: &mut Vec<Record>, records: impl Iterator<Item = &'a R
 
 /// Returns a sort key for choosing between records for the same purpose. The most recently stated
 /// or repeated record ranks highest, and an unconfirmed opt-in always ranks lowest.
-fn rank(record: &Record) -> (bool, Millis, Revision) {
+fn rank(record: &Statement) -> (bool, Millis, Revision) {
     let stated_at = record.stated_at().max(record.repeated_at());
-    (record.kind() != RecordKind::Unconfirmed, stated_at, record.revision())
+    (record.kind() != StatementKind::Unconfirmed, stated_at, record.revision())
 }

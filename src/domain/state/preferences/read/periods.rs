@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 
 use super::merge::{MergedRecords, MergedSubject};
-use super::statements::{Holder, NO_EVENT, Statement, Statements};
+use super::statements::{DatedStatement, Holder, NO_EVENT, Statements};
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
-use crate::state::preferences::store::records::SubjectRecords;
+use crate::state::preferences::store::record::{Key, Statement, StatementKind};
+use crate::state::preferences::store::records::{StatementSet, SubjectRecords};
 use crate::state::{State, registry::NamespaceId};
 use crate::{
     Event, EventId, Feature, Millis, Namespace, PurposeName, Rejection, Revision, SubjectToken,
@@ -83,9 +83,9 @@ impl<'a> PeriodQuery<'a> {
     }
 
     /// Returns whether an opt-out would deny the purpose if there were no other statement.
-    fn is_denied_by(self, opt_out: &Record) -> bool {
-        let records = [opt_out.with_kind(RecordKind::Kept)];
-        self.state.newest_denial(SubjectRecords::of(&records).to_view(), self.purpose).is_some()
+    fn is_denied_by(self, opt_out: &Statement) -> bool {
+        let alone = StatementSet::from_iter([opt_out.with_kind(StatementKind::Kept)]);
+        self.state.newest_denial(alone.records().to_view(), self.purpose).is_some()
     }
 }
 
@@ -139,7 +139,7 @@ impl AuditedSubject<'_> {
 struct Timeline<'a> {
     subject: &'a AuditedSubject<'a>,
     /// The opt-ins and the relevant opt-outs of each token in the query's namespace.
-    tokens: Vec<(Token, Vec<Statement>)>,
+    tokens: Vec<(Token, Vec<DatedStatement>)>,
 }
 
 impl<'a> Timeline<'a> {
@@ -169,7 +169,7 @@ impl<'a> Timeline<'a> {
                     || record.opts_out() && !record.is_bounce() && query.is_denied_by(record)
             });
             let key = Key::new(namespace, identifier[0].token);
-            let current = current.flat_map(|record| Statement::current(state, key, record));
+            let current = current.flat_map(|record| DatedStatement::current(state, key, record));
             let current = current.map(|one| {
                 let event = history.iter().find(|event| event.id == one.record.event_id());
                 event.map_or(one, |event| one.confirmed_by(event)).layered()
@@ -179,7 +179,7 @@ impl<'a> Timeline<'a> {
         Self { subject, tokens }
     }
 
-    fn of(&self, identifier: &[SubjectToken]) -> impl Iterator<Item = &Statement> {
+    fn of(&self, identifier: &[SubjectToken]) -> impl Iterator<Item = &DatedStatement> {
         let PeriodQuery { state, namespace, .. } = self.subject.query;
         let parent = state.namespaces.parent(namespace);
         identifier.iter().flat_map(move |one| {
@@ -210,7 +210,7 @@ impl<'a> Timeline<'a> {
         };
         let opt_out = |subject: &MergedSubject<'_>| {
             subject.identifiers().find_map(|(_, merged)| {
-                let counts = |_, record: &Record| record.opts_out();
+                let counts = |_, record: &Statement| record.opts_out();
                 let denial = state.newest_denial_among(merged.view(at), purpose, &counts)?;
                 Some(denial.record.event_id())
             })
@@ -225,7 +225,7 @@ impl<'a> Timeline<'a> {
 
     fn opted_out_periods(&self) -> Vec<Period> {
         let statements = self.tokens.iter().flat_map(|(_, statements)| statements);
-        let dates: BTreeSet<Millis> = statements.flat_map(Statement::dates).collect();
+        let dates: BTreeSet<Millis> = statements.flat_map(DatedStatement::dates).collect();
         let mut periods: Vec<Period> = Vec::new();
         for at in dates {
             let open = periods.last_mut().filter(|period| period.end.is_none());

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 
 use super::merge::RecordView;
 use crate::state::State;
-use crate::state::preferences::store::record::{Layer, Record, RecordKind, Selector};
-use crate::state::preferences::store::records::SubjectRecords;
+use crate::state::preferences::store::record::{Layer, Selector, Statement, StatementKind};
+use crate::state::preferences::store::records::{StatementSet, SubjectRecords};
 use crate::{
     feature::Feature,
     ids::Millis,
@@ -17,7 +17,7 @@ use crate::{
 /// opt-in.
 #[derive(Clone, Copy)]
 pub struct Denial<'a> {
-    pub record: &'a Record,
+    pub record: &'a Statement,
     /// The queried purpose or one of its descendants.
     pub(crate) purpose: PurposeId,
 }
@@ -50,7 +50,7 @@ impl State {
         &self,
         view: RecordView<'a>,
         purpose: PurposeId,
-        counts: &impl Fn(PurposeId, &Record) -> bool,
+        counts: &impl Fn(PurposeId, &Statement) -> bool,
     ) -> Option<Denial<'a>> {
         let mut newest = None;
         self.for_each_denial(view, purpose, counts, |found| {
@@ -67,7 +67,7 @@ impl State {
         &self,
         view: RecordView<'a>,
         purpose: PurposeId,
-        counts: &impl Fn(PurposeId, &Record) -> bool,
+        counts: &impl Fn(PurposeId, &Statement) -> bool,
         mut visit: impl FnMut(Denial<'a>),
     ) {
         if view.is_empty() {
@@ -82,7 +82,7 @@ impl State {
         }
         let recorded = view.own.iter().chain(view.inherited.iter()).chain(view.listed.iter());
         let related = registry.relations().map(|(id, _)| id);
-        let descendants = recorded.map(Record::purpose).chain(related).filter(|descendant| {
+        let descendants = recorded.map(Statement::purpose).chain(related).filter(|descendant| {
             registry.is_descendant(*descendant, purpose)
                 && registry.purpose(*descendant).is_some_and(|descendant| !descendant.essential)
         });
@@ -106,7 +106,7 @@ impl State {
         &self,
         view: RecordView<'a>,
         at: PurposeId,
-        counts: &impl Fn(&Record) -> bool,
+        counts: &impl Fn(&Statement) -> bool,
     ) -> Option<Denial<'a>> {
         let registry = &*self.registry;
         if let Some(record) = view.denying_record(registry, at, counts) {
@@ -116,7 +116,7 @@ impl State {
         // opt-out of A. A newer opt-in to A therefore takes precedence over that opt-out. When a
         // descendant of A is being checked, so does a newer opt-in to the descendant.
         let denial_through = |other: &PurposeId| {
-            let revoked = |opt_out: &Record| {
+            let revoked = |opt_out: &Statement| {
                 registry.path(at).any(|step| {
                     registry.also_denied_by(step).contains(other)
                         && view.own.at(step).is_some_and(|own| {
@@ -145,14 +145,14 @@ impl<'a> RecordView<'a> {
 
     /// Returns whether an opt-out of `*` applies, as it does after an erasure.
     pub(super) fn is_opted_out_of_all(self, registry: &Registry) -> bool {
-        self.denying_record(registry, PurposeId::ROOT, &Record::opts_out).is_some()
+        self.denying_record(registry, PurposeId::ROOT, &Statement::opts_out).is_some()
     }
 
     /// Returns the future expiry times of all opt-ins, for any purpose and also in the parent
     /// namespace, because the end of any of them could change a decision.
     pub(super) fn expiries(self) -> impl Iterator<Item = Millis> {
         let records = self.own.iter().chain(self.inherited.iter());
-        let expiries = records.filter_map(Record::valid_until);
+        let expiries = records.filter_map(Statement::valid_until);
         expiries.filter(move |expiry| *expiry > self.at)
     }
 
@@ -162,8 +162,8 @@ impl<'a> RecordView<'a> {
         self,
         registry: &Registry,
         purpose: PurposeId,
-        counts: &impl Fn(&Record) -> bool,
-    ) -> Option<&'a Record> {
+        counts: &impl Fn(&Statement) -> bool,
+    ) -> Option<&'a Statement> {
         let mut denying_record = None;
         self.for_each_denying_record(registry, purpose, |record| {
             if counts(record) {
@@ -179,7 +179,7 @@ impl<'a> RecordView<'a> {
         self,
         registry: &Registry,
         purpose: PurposeId,
-    ) -> Option<&'a Record> {
+    ) -> Option<&'a Statement> {
         if self.is_empty() {
             return None;
         }
@@ -191,13 +191,17 @@ impl<'a> RecordView<'a> {
     }
 
     /// Returns an unconfirmed opt-in to the purpose or to one of its ancestors.
-    pub(crate) fn unconfirmed(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
+    pub(crate) fn unconfirmed(
+        self,
+        registry: &Registry,
+        purpose: PurposeId,
+    ) -> Option<&'a Statement> {
         let mut own = registry.path(purpose).flat_map(|step| self.own.of_purpose(step));
-        own.find(|own| own.kind() == RecordKind::Unconfirmed)
+        own.find(|own| own.kind() == StatementKind::Unconfirmed)
     }
 
     /// Returns the [parts](Record::is_part) for a purpose and its ancestors.
-    fn parts(self, registry: &Registry, purpose: PurposeId) -> impl Iterator<Item = &'a Record> {
+    fn parts(self, registry: &Registry, purpose: PurposeId) -> impl Iterator<Item = &'a Statement> {
         let of_step = move |step| self.own.of_purpose(step).chain(self.listed.of_purpose(step));
         registry.path(purpose).flat_map(of_step).filter(|record| record.is_part())
     }
@@ -213,13 +217,14 @@ impl<'a> RecordView<'a> {
         self,
         registry: &Registry,
         purpose: PurposeId,
-        mut visit: impl FnMut(&'a Record),
-    ) -> Option<&'a Record> {
-        let mut opted_in: Option<&Record> = None;
-        let mut parent_opt_in: Option<&Record> = None;
-        let mut ended: Option<&Record> = None;
-        let revokes =
-            |opt_in: Option<&Record>, record| opt_in.is_some_and(|opt_in| opt_in.revokes(record));
+        mut visit: impl FnMut(&'a Statement),
+    ) -> Option<&'a Statement> {
+        let mut opted_in: Option<&Statement> = None;
+        let mut parent_opt_in: Option<&Statement> = None;
+        let mut ended: Option<&Statement> = None;
+        let revokes = |opt_in: Option<&Statement>, record| {
+            opt_in.is_some_and(|opt_in| opt_in.revokes(record))
+        };
         let mut consent_since = 0;
         let mut has_parts = false;
         // Walk from the purpose up to the root. In this order, every opt-in seen so far is for the
@@ -229,9 +234,9 @@ impl<'a> RecordView<'a> {
         // a newer opt-in can take precedence over a signal for the same purpose.
         for step in registry.path(purpose) {
             consent_since = consent_since.max(registry.consent_since(step));
-            let outdated = |record: &Record| record.revision() <= consent_since;
+            let outdated = |record: &Statement| record.revision() <= consent_since;
             let has_expired =
-                |record: &Record| record.valid_until().is_some_and(|until| until <= self.at);
+                |record: &Statement| record.valid_until().is_some_and(|until| until <= self.at);
             let own = self.own.selected(Selector::stated(step)).into_iter();
             for record in own.chain(self.own.signal_at(step)) {
                 if record.opts_in() && !outdated(record) {
@@ -240,7 +245,8 @@ impl<'a> RecordView<'a> {
                     } else {
                         opted_in = Some(newer(opted_in, record));
                     }
-                } else if record.kind() != RecordKind::Unconfirmed && !revokes(opted_in, record) {
+                } else if record.kind() != StatementKind::Unconfirmed && !revokes(opted_in, record)
+                {
                     visit(record);
                 }
             }
@@ -262,7 +268,7 @@ impl<'a> RecordView<'a> {
                     if !outdated(record) && !has_expired(record) {
                         parent_opt_in = Some(newer(parent_opt_in, record));
                     }
-                } else if record.kind() != RecordKind::Unconfirmed
+                } else if record.kind() != StatementKind::Unconfirmed
                     // When a person repeats an opt-out in the parent namespace, no event is created
                     // in this namespace. To revoke the opt-out, an opt-in must therefore be newer
                     // than the latest repeat, not just newer than the original opt-out.
@@ -302,10 +308,11 @@ impl<'a> SubjectRecords<'a> {
         self,
         registry: &Registry,
         purpose: PurposeId,
-    ) -> Option<&'a Record> {
-        let is_own = |record: &&Record| !matches!(record.layer(), Layer::Inherited | Layer::Kept);
-        let own: Vec<Record> = self.iter().filter(is_own).copied().collect();
-        let found = SubjectRecords::of(&own).to_view().deciding_record(registry, purpose)?;
+    ) -> Option<&'a Statement> {
+        let is_own =
+            |record: &&Statement| !matches!(record.layer(), Layer::Inherited | Layer::Kept);
+        let own: StatementSet = self.iter().filter(is_own).copied().collect();
+        let found = own.records().to_view().deciding_record(registry, purpose)?;
         self.selected(found.selector())
     }
 
@@ -320,6 +327,6 @@ impl<'a> SubjectRecords<'a> {
 }
 
 /// Returns the newer of `found` and `record`, preferring `found` on a tie.
-pub(super) fn newer<'a>(found: Option<&'a Record>, record: &'a Record) -> &'a Record {
+pub(super) fn newer<'a>(found: Option<&'a Statement>, record: &'a Statement) -> &'a Statement {
     found.filter(|found| found.recency() >= record.recency()).unwrap_or(record)
 }

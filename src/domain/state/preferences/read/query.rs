@@ -7,7 +7,7 @@ use hashbrown::HashSet;
 
 use super::decide::{DecisionQuery, Verdict};
 use crate::state::State;
-use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Layer, Record, Statement, StatementKind};
 use crate::state::registry::NamespaceId;
 use crate::{
     command::Change,
@@ -104,7 +104,7 @@ impl State {
             let mut active: Vec<StoredPreference> =
                 view.own.visible().filter_map(|record| self.resolve_record(&key, record)).collect();
             let pending = self.records.get(&key).pending();
-            let pending = pending.map(|record| record.with_kind(RecordKind::Unconfirmed));
+            let pending = pending.map(|record| record.with_kind(StatementKind::Unconfirmed));
             active.extend(pending.filter_map(|record| self.resolve_record(&key, &record)));
             // A list stores the same records under every token of an identifier, so it is enough to
             // read the first token that has records.
@@ -146,7 +146,7 @@ impl State {
                 // A newer bounce must not hide an opt-out.
                 self.newest_denial_among(view, id, &|_, record| !record.is_bounce())
             });
-            let opt_outs = denials.into_iter().flatten().filter(Record::opts_out);
+            let opt_outs = denials.into_iter().flatten().filter(Statement::opts_out);
             let opt_out_times =
                 opt_outs.map(|record| record.received_at().max(record.repeated_at()));
             if purpose.essential {
@@ -209,14 +209,11 @@ impl State {
         let mut records = self.records.get(&key).visible();
         records
             .find(|record| record.revision() == stored.revision && record.purpose() == purpose)
-            .map(Record::repeated_at)
+            .map(Statement::repeated_at)
             .filter(|at| *at > stored.stated_at && !stored.from_signal)
     }
 
-    fn resolve_record(&self, key: &Key, record: &Record) -> Option<StoredPreference> {
-        if !record.is_active() {
-            return None;
-        }
+    fn resolve_record(&self, key: &Key, record: &Statement) -> Option<StoredPreference> {
         Some(StoredPreference {
             namespace: self.namespaces.name(key.namespace())?.clone(),
             token: key.token(),
@@ -229,7 +226,7 @@ impl State {
             from_signal: record.is_signal(),
             inherited: record.kind().is_linked() || record.layer() == Layer::Inherited,
             valid_until: record.valid_until(),
-            unconfirmed: record.kind() == RecordKind::Unconfirmed,
+            unconfirmed: record.kind() == StatementKind::Unconfirmed,
             list: self.namespaces.list_info(key.namespace()).map(|list| list.name.clone()),
             is_bounce: record.is_bounce(),
         })

@@ -5,7 +5,7 @@ use refrain_proto::v1::RemainingOptOut;
 use super::decide::{DecisionQuery, Reason};
 use super::merge::{MergedSubject, RecordView};
 use crate::state::State;
-use crate::state::preferences::Record;
+use crate::state::preferences::Statement;
 use crate::{
     IdentifierType, Millis, Namespace, PurposeName, Rejection, ServiceName, SubjectToken,
     TokenRole, limits,
@@ -36,7 +36,7 @@ impl State {
         let all: Vec<SubjectToken> = tokens.iter().cloned().chain(linked).collect();
         let with_devices = [all.clone(), self.other_devices(id, &real)].concat();
         let person = MergedSubject { is_one_check: false, ..self.merge_subject(id, &with_devices) };
-        let is_wish = |record: &Record| record.opts_out() && !record.is_bounce();
+        let is_wish = |record: &Statement| record.opts_out() && !record.is_bounce();
         let has_opt_outs = person.identifiers().any(|(tokens, merged)| {
             let view = self.identifier_view(id, tokens, merged, at);
             view.own.iter().chain(view.inherited.iter()).chain(view.listed.iter()).any(is_wish)

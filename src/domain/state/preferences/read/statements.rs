@@ -4,7 +4,9 @@ use uuid::Uuid;
 
 use crate::state::State;
 use crate::state::preferences::people::{graph::Graph, sources::Source};
-use crate::state::preferences::store::record::{Companions, Key, Layer, Record, RecordKind};
+use crate::state::preferences::store::record::{
+    Companions, Key, Layer, Record, Statement, StatementKind,
+};
 use crate::state::preferences::store::records::ContributionKind;
 use crate::state::preferences::write::fold::is_statement;
 use crate::{
@@ -45,11 +47,13 @@ impl Holder {
         let has_old_history = state.type_backfill.scan_until > 0;
         let mut partitions = state.records.of_token(self.key.token());
         partitions.any(|(_, records)| {
-            records.all().any(|record| match record.layer() {
-                Layer::Pointer(_) | Layer::Connector(_) | Layer::Pending => false,
+            records.all().any(|record| match record {
+                Record::Pending(_) | Record::Pointer(_) | Record::Mark(_) => false,
                 // Below feature level 17, an opt-in left no trace of the opt-out that it revoked.
-                _ if record.opts_in() => has_old_history || record.companions().is_none(),
-                _ => true,
+                Record::Statement(one) if one.opts_in() => {
+                    has_old_history || one.companions().is_none()
+                }
+                Record::Statement(_) | Record::Tombstone(_) => true,
             })
         })
     }
@@ -57,9 +61,9 @@ impl Holder {
 
 /// An opt-out or opt-in, dated by the person's choice.
 #[derive(Clone, Copy)]
-pub struct Statement {
+pub struct DatedStatement {
     pub key: Key,
-    pub record: Record,
+    pub record: Statement,
     /// The earliest time at which an opt-out can have been made, if its record has only the latest.
     pub earliest_opt_out: Option<Millis>,
     /// The latest time at which an opt-in can have been made, if its record has only the earliest.
@@ -70,8 +74,8 @@ pub struct Statement {
     pub until: Option<Millis>,
 }
 
-impl Statement {
-    fn new(key: Key, record: Record) -> Self {
+impl DatedStatement {
+    fn new(key: Key, record: Statement) -> Self {
         Self {
             key,
             record,
@@ -105,17 +109,20 @@ impl Statement {
     }
 
     /// Converts a record of today's state, and its last repeat.
-    pub fn current(state: &State, key: Key, record: &Record) -> impl Iterator<Item = Self> + use<> {
+    pub fn current(
+        state: &State,
+        key: Key,
+        record: &Statement,
+    ) -> impl Iterator<Item = Self> + use<> {
         let mut first = Self::new(key, *record);
         let mut repeat = None;
         if record.opts_in() {
             first.record = with_current_text(state, *record);
         } else {
-            first.record.set_extra_time(Millis(0));
-            // A list's record has a range of imports instead, which is smaller than any time.
+            first.record = record.with_repeat(Millis(0));
             if record.repeated_at() > record.stated_at() && !record.is_signal() {
                 let (purpose, id) = (record.purpose(), record.event_id());
-                let repeated = Record::new(purpose, record.kind(), id, 0, record.repeated_at());
+                let repeated = Statement::new(purpose, record.kind(), id, 0, record.repeated_at());
                 repeat = Some(Self::new(key, repeated));
             }
         }
@@ -132,17 +139,17 @@ impl Statement {
     }
 }
 
-fn layered_kind(is_own: bool, is_part: bool) -> RecordKind {
+fn layered_kind(is_own: bool, is_part: bool) -> StatementKind {
     match (is_own, is_part) {
-        (true, true) => RecordKind::KeptPart,
-        (true, false) => RecordKind::Kept,
-        (false, true) => RecordKind::InheritedPart,
-        (false, false) => RecordKind::Inherited,
+        (true, true) => StatementKind::KeptPart,
+        (true, false) => StatementKind::Kept,
+        (false, true) => StatementKind::InheritedPart,
+        (false, false) => StatementKind::Inherited,
     }
 }
 
 /// Exempts an opt-in from later changes of the consent text, whose dates are unknown.
-fn with_current_text(state: &State, opt_in: Record) -> Record {
+fn with_current_text(state: &State, opt_in: Statement) -> Statement {
     let registry = &state.registry;
     let affected = registry
         .ids()
@@ -155,9 +162,9 @@ fn with_current_text(state: &State, opt_in: Record) -> Record {
 #[derive(Default)]
 pub struct Statements {
     /// Each statement, with its member and its list.
-    all: Vec<(usize, Option<ListName>, Statement)>,
+    all: Vec<(usize, Option<ListName>, DatedStatement)>,
     /// The opt-outs that were inherited, with their own events.
-    copies: Vec<(Key, Record)>,
+    copies: Vec<(Key, Statement)>,
 }
 
 impl Statements {
@@ -190,7 +197,7 @@ impl Statements {
         if matches!(event.derivation, Some(Derivation::Inherited | Derivation::InheritedPart)) {
             if let Some(at) = event.expressed_at {
                 let copy =
-                    |id| Record::new(id, RecordKind::Inherited, event.id, event.revision, at);
+                    |id| Statement::new(id, StatementKind::Inherited, event.id, event.revision, at);
                 self.copies.extend(purposes().map(|purpose| (key, copy(purpose))));
             }
         } else if event.kind == EventKind::Released && list.is_some() {
@@ -229,7 +236,7 @@ impl Statements {
                 record.layer() != Layer::Inherited && state.is_inheritable(&stored, record)
             });
             for record in stated {
-                let mut found: Vec<_> = Statement::current(state, key, record).collect();
+                let mut found: Vec<_> = DatedStatement::current(state, key, record).collect();
                 if let Some(list) = list {
                     let is_undated = record.stated_at() >= record.event_id().timestamp();
                     found[0] = found[0].imported(is_undated);
@@ -241,8 +248,8 @@ impl Statements {
                     found.extend(rows.map(|row| {
                         let (id, revision) = (record.event_id(), record.revision());
                         let row =
-                            Record::new(record.purpose(), record.kind(), id, revision, row.at);
-                        Statement::new(key, row).imported(false)
+                            Statement::new(record.purpose(), record.kind(), id, revision, row.at);
+                        DatedStatement::new(key, row).imported(false)
                     }));
                 }
                 self.all.extend(found.into_iter().map(|one| (member, None, one)));
@@ -250,29 +257,25 @@ impl Statements {
         }
     }
 
-    /// Returns a member's opt-outs. Each has its position in place of the time of a repeat, so that
-    /// [`Self::passed_to`] can find it again.
-    pub fn opt_outs_of(&self, member: usize) -> Vec<(Key, Record)> {
-        let own = (0..).zip(&self.all).filter(|(_, (holder, _, one))| {
-            *holder == member && one.record.opts_out() && one.until != Some(Millis(0))
-        });
-        let numbered = own.map(|(position, (.., one))| {
-            let mut record = one.record;
-            record.set_extra_time(Millis(position));
-            (one.key, record)
-        });
-        numbered.collect()
+    fn opt_outs(&self, member: usize) -> impl Iterator<Item = &DatedStatement> {
+        let own = self.all.iter().filter(move |(holder, ..)| *holder == member);
+        own.map(|(.., one)| one).filter(|one| one.record.opts_out() && one.until != Some(Millis(0)))
     }
 
-    pub fn opt_ins_of(&self, key: Key) -> impl Iterator<Item = Statement> {
+    /// Returns a member's opt-outs, as the input of [`Graph::inheritances_from`].
+    pub fn opt_outs_of(&self, member: usize) -> Vec<(Key, Statement)> {
+        self.opt_outs(member).map(|one| (one.key, one.record)).collect()
+    }
+
+    pub fn opt_ins_of(&self, key: Key) -> impl Iterator<Item = DatedStatement> {
         let all = self.all.iter().map(|(.., one)| *one);
         all.filter(move |one| one.key == key && one.record.opts_in())
     }
 
     /// Returns an opt-out of [`Self::opt_outs_of`] as the token `heir` has or inherits it.
-    pub fn passed_to(&self, heir: Key, source: &Source) -> Option<Statement> {
-        let position = usize::try_from(source.record.extra_time().0).ok()?;
-        let (.., stated) = self.all.get(position)?;
+    pub fn passed_to(&self, heir: Key, source: &Source) -> Option<DatedStatement> {
+        let (member, index) = source.origin?;
+        let stated = self.opt_outs(member).nth(index)?;
         let (purpose, at) = (source.topic.purpose, stated.record.stated_at());
         let is_own = stated.key == heir;
         let kind = layered_kind(is_own, source.topic.is_part);
@@ -285,8 +288,8 @@ impl Statements {
             Some(copy) if copy.stated_at() == at => (copy.event_id(), copy.revision()),
             copy => (NO_EVENT, copy.unwrap_or(&stated.record).revision()),
         };
-        let record = Record::new(purpose, kind, id, revision, at);
-        Some(Statement { record, ..*stated })
+        let record = Statement::new(purpose, kind, id, revision, at);
+        Some(DatedStatement { record, ..*stated })
     }
 }
 
@@ -306,16 +309,17 @@ fn stated(
     event: &Event,
     purpose: PurposeId,
     change: Change,
-) -> impl Iterator<Item = Statement> {
-    let kind = RecordKind::for_event(event, change);
-    let dated = |at| Statement::new(key, Record::new(purpose, kind, event.id, event.revision, at));
+) -> impl Iterator<Item = DatedStatement> {
+    let kind = StatementKind::for_event(event, change);
+    let dated =
+        |at| DatedStatement::new(key, Statement::new(purpose, kind, event.id, event.revision, at));
     let mut statement = dated(event.stated_at(change));
     let mut requested = None;
     if change == Change::OptIn {
-        statement.record.set_extra_time(event.valid_until.unwrap_or_default());
+        statement.record = statement.record.with_expiry(event.valid_until);
         // A companion may have become a placeholder since, so the stored opt-in is more exact.
-        let is_same = |record: &&Record| record.opts_in() && record.event_id() == event.id;
-        let stored = state.records.get(&key).all().find(is_same).and_then(Record::companions);
+        let is_same = |record: &&Statement| record.opts_in() && record.event_id() == event.id;
+        let stored = state.records.get(&key).iter().find(is_same).and_then(Statement::companions);
         let all = state.named_by_opt_in(key.namespace(), event);
         if let Some(companions) = stored.or(all.map(|all| Companions::beside(&all, named))) {
             statement.record.set_companions(companions);

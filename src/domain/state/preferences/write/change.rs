@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use crate::state::State;
 use crate::state::apply::Apply;
 use crate::state::preferences::people::{graph::Graph, person::Subject};
-use crate::state::preferences::store::record::{Key, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Statement, StatementKind};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::state::registry::NamespaceId;
 use crate::{
@@ -50,10 +50,10 @@ pub struct SubjectChange<'a> {
 
 impl SubjectChange<'_> {
     /// Returns each affected purpose with the kind of record to write for it.
-    pub(crate) fn record_kinds(&self) -> impl Iterator<Item = (PurposeId, RecordKind)> + '_ {
-        let kind = RecordKind::for_change(Change::OptOut, self.signal);
+    pub(crate) fn record_kinds(&self) -> impl Iterator<Item = (PurposeId, StatementKind)> + '_ {
+        let kind = StatementKind::for_change(Change::OptOut, self.signal);
         let denied = self.denied.iter().map(move |id| (*id, kind));
-        denied.chain(self.opt_in.iter().map(|id| (*id, RecordKind::OptIn)))
+        denied.chain(self.opt_in.iter().map(|id| (*id, StatementKind::OptIn)))
     }
 
     pub fn subject(&self) -> Subject<'_> {
@@ -99,7 +99,7 @@ impl SubjectChange<'_> {
     }
 }
 
-impl Record {
+impl Statement {
     /// Returns the outcome of a request that this record made redundant.
     pub fn unchanged(&self) -> Recorded {
         Recorded {
@@ -142,7 +142,7 @@ impl Apply<'_> {
         &mut self,
         change: &SubjectChange<'_>,
         subjects: &[SubjectToken],
-        existing: &Record,
+        existing: &Statement,
     ) -> Recorded {
         self.state.repeat_count += 1;
         self.state.track_repeat(change, subjects);
@@ -234,7 +234,7 @@ impl State {
         let namespace = change.namespace_id;
         let records =
             |subject: &SubjectToken| self.records.get(&Key::new(namespace, subject.token));
-        let kind = RecordKind::for_change(Change::OptOut, change.signal);
+        let kind = StatementKind::for_change(Change::OptOut, change.signal);
         let import_time = change.import_time();
         let changes = |subject: &SubjectToken, purpose: &PurposeId| {
             records(subject).accepts(&self.registry, *purpose, kind, import_time)
@@ -269,7 +269,7 @@ impl State {
         for subject in affected {
             for purpose in &change.denied {
                 let existing = self.records_of(change, subject).signal_at(*purpose);
-                let own = existing.filter(|record| record.opts_out()).map(Record::stated_at);
+                let own = existing.filter(|record| record.opts_out()).map(Statement::stated_at);
                 let in_family =
                     || self.first_signal_in_family(change.namespace_id, subject, *purpose);
                 since = since.max(own.or_else(in_family)?);
@@ -291,7 +291,7 @@ impl State {
         let graph = Graph::new(self, id, std::slice::from_ref(subject), &[]);
         let records = graph.members[graph.named[0]].records(self).into_iter();
         let signals = records.filter(|(_, record)| {
-            record.kind() == RecordKind::SignalOptOut && record.purpose() == purpose
+            record.kind() == StatementKind::SignalOptOut && record.purpose() == purpose
         });
         signals.map(|(_, record)| record.stated_at()).min()
     }
@@ -301,8 +301,8 @@ impl State {
     fn reverses(&self, change: &SubjectChange<'_>, subject: &SubjectToken) -> bool {
         let records = self.records_of(change, subject);
         change.record_kinds().any(|(purpose, kind)| {
-            let differs = |before: &Record| before.opts_in() != kind.opts_in();
-            !matches!(kind, RecordKind::SignalOptOut | RecordKind::Unconfirmed)
+            let differs = |before: &Statement| before.opts_in() != kind.opts_in();
+            !matches!(kind, StatementKind::SignalOptOut | StatementKind::Unconfirmed)
                 && records.at(purpose).is_some_and(differs)
         })
     }

@@ -4,7 +4,9 @@
 use smallvec::SmallVec;
 
 use crate::state::State;
-use crate::state::preferences::store::record::{Companions, Key, Record, RecordKind, Selector};
+use crate::state::preferences::store::record::{
+    Companions, Key, Selector, Statement, StatementKind,
+};
 use crate::state::preferences::store::records::{Records, SubjectRecords};
 use crate::state::registry::NamespaceId;
 use crate::{
@@ -75,8 +77,8 @@ impl State {
             for named in &event.tokens {
                 let key = Key::new(id, named.subject.token);
                 let record = update.record(None, update.stated_at);
-                if !self.records.get(&key).all().any(|stored| *stored == record) {
-                    self.records.put(key, record.with_kind(RecordKind::Pending));
+                if !self.records.get(&key).iter().any(|stored| *stored == record) {
+                    self.records.put(key, record.with_kind(StatementKind::Pending));
                 }
             }
         }
@@ -132,16 +134,16 @@ impl Records {
 
     /// Stores a statement. An opt-in preserves the opt-out that it revokes, which others inherit.
     /// An opt-out preserves an opt-in that would still deny under an override.
-    fn put_statement(&mut self, registry: &Registry, key: Key, mut record: Record) {
+    fn put_statement(&mut self, registry: &Registry, key: Key, mut record: Statement) {
         if let Some(&old) = self.get(&key).selected(record.selector()) {
             let can_deny = match old.kind() {
-                RecordKind::OptIn => old.revision() <= registry.consent_since(old.purpose()),
-                kind => matches!(kind, RecordKind::OptInUntil | RecordKind::Unconfirmed),
+                StatementKind::OptIn => old.revision() <= registry.consent_since(old.purpose()),
+                kind => matches!(kind, StatementKind::OptInUntil | StatementKind::Unconfirmed),
             };
-            if record.opts_in() && old.kind() == RecordKind::OptOut {
-                self.put(key, old.with_kind(RecordKind::Separate));
-            } else if record.kind() == RecordKind::OptOut && can_deny {
-                record = record.with_kind(RecordKind::Separate);
+            if record.opts_in() && old.kind() == StatementKind::OptOut {
+                self.put(key, old.with_kind(StatementKind::Separate));
+            } else if record.kind() == StatementKind::OptOut && can_deny {
+                record = record.with_kind(StatementKind::Separate);
             }
         }
         self.put(key, record);
@@ -152,7 +154,7 @@ impl Records {
 pub struct Update<'a> {
     event: &'a Event,
     purpose: PurposeId,
-    kind: RecordKind,
+    kind: StatementKind,
     stated_at: Millis,
 }
 
@@ -169,7 +171,7 @@ impl<'a> Update<'a> {
                     Ok(Self {
                         event,
                         purpose: registry.id(name).ok_or_else(unknown)?,
-                        kind: RecordKind::for_event(event, change),
+                        kind: StatementKind::for_event(event, change),
                         stated_at: event.stated_at(change),
                     })
                 },
@@ -202,11 +204,10 @@ impl<'a> Update<'a> {
     }
 
     /// Builds the record of an event that the cluster derived.
-    fn derived_record(&self, own: SubjectRecords<'_>, derivation: Derivation) -> Record {
+    fn derived_record(&self, own: SubjectRecords<'_>, derivation: Derivation) -> Statement {
         let event = self.event;
         let purpose = self.purpose;
         let is_signal = event.signal == Signal::Gpc;
-        let new = |kind, at| Record::new(purpose, kind, event.id, event.revision, at);
         let rewritten = match derivation {
             _ if event.is_bounce() => own.selected(self.selector()),
             Derivation::Redated => own.at(purpose),
@@ -216,53 +217,52 @@ impl<'a> Update<'a> {
             _ => None,
         };
         if let Some(old) = rewritten {
-            let mut record = new(old.kind(), self.stated_at);
-            record.set_extra_time(old.extra_time());
-            return record;
+            return old.rewritten(event, self.stated_at);
         }
         let kind = match (derivation, event.kind, is_signal) {
             _ if event.is_bounce() => self.kind,
-            (Derivation::InheritedPart, EventKind::Released, _) => RecordKind::ReleasedPart,
-            (Derivation::InheritedPart, ..) => RecordKind::InheritedPart,
-            (Derivation::KeptPart, ..) => RecordKind::KeptPart,
-            (Derivation::Inherited, EventKind::Released, false) => RecordKind::ReleasedInherited,
+            (Derivation::InheritedPart, EventKind::Released, _) => StatementKind::ReleasedPart,
+            (Derivation::InheritedPart, ..) => StatementKind::InheritedPart,
+            (Derivation::KeptPart, ..) => StatementKind::KeptPart,
+            (Derivation::Inherited, EventKind::Released, false) => StatementKind::ReleasedInherited,
             (Derivation::Inherited, EventKind::Released, true) => {
-                RecordKind::ReleasedInheritedSignal
+                StatementKind::ReleasedInheritedSignal
             }
-            (Derivation::Inherited, _, false) => RecordKind::Inherited,
-            (Derivation::Inherited, _, true) => RecordKind::InheritedSignal,
-            (_, EventKind::Released, _) => RecordKind::ReleasedKept,
-            (_, _, false) => RecordKind::Kept,
-            (_, _, true) => RecordKind::KeptSignal,
+            (Derivation::Inherited, _, false) => StatementKind::Inherited,
+            (Derivation::Inherited, _, true) => StatementKind::InheritedSignal,
+            (_, EventKind::Released, _) => StatementKind::ReleasedKept,
+            (_, _, false) => StatementKind::Kept,
+            (_, _, true) => StatementKind::KeptSignal,
         };
-        new(kind, self.stated_at)
+        Statement::new(purpose, kind, event.id, event.revision, self.stated_at)
     }
 
     fn selector(&self) -> Selector {
-        let is_signal = matches!(self.kind, RecordKind::SignalOptOut | RecordKind::LinkedSignal);
+        let is_signal =
+            matches!(self.kind, StatementKind::SignalOptOut | StatementKind::LinkedSignal);
         Selector { is_signal, ..Selector::entry(self.purpose, self.event.is_bounce()) }
     }
 
     /// Returns the record that the update replaces.
-    pub fn replaced<'r>(&self, own: SubjectRecords<'r>) -> Option<&'r Record> {
+    pub fn replaced<'r>(&self, own: SubjectRecords<'r>) -> Option<&'r Statement> {
         own.selected(self.selector())
     }
 
     /// Returns the kind of the new record. Unlinking removes propagated records, so one that
     /// replaces a direct opt-out must itself count as direct.
-    fn kind_after(&self, replaced: Option<&Record>) -> RecordKind {
+    fn kind_after(&self, replaced: Option<&Statement>) -> StatementKind {
         let was_direct = replaced.is_some_and(|old| old.opts_out() && !old.kind().is_linked());
         match self.kind {
-            RecordKind::LinkedOptOut if was_direct => RecordKind::OptOut,
-            RecordKind::LinkedSignal if was_direct => RecordKind::SignalOptOut,
+            StatementKind::LinkedOptOut if was_direct => StatementKind::OptOut,
+            StatementKind::LinkedSignal if was_direct => StatementKind::SignalOptOut,
             kind => kind,
         }
     }
 
     /// Returns the time of the new record. A repeated browser signal keeps the time of the first.
-    fn time(&self, replaced: Option<&Record>) -> Millis {
+    fn time(&self, replaced: Option<&Statement>) -> Millis {
         match replaced {
-            Some(first) if self.kind_after(replaced) == RecordKind::SignalOptOut => {
+            Some(first) if self.kind_after(replaced) == StatementKind::SignalOptOut => {
                 first.stated_at()
             }
             _ => self.latest_time(replaced),
@@ -271,8 +271,8 @@ impl<'a> Update<'a> {
 
     /// Returns the update's time. If a dated row replaces an opt-out, or an opt-in replaces an
     /// opt-in, returns the later of the two times.
-    pub fn latest_time(&self, replaced: Option<&Record>) -> Millis {
-        let keeps_time = |old: &&Record| {
+    pub fn latest_time(&self, replaced: Option<&Statement>) -> Millis {
+        let keeps_time = |old: &&Statement| {
             old.opts_out() && self.import_time().is_some() || old.opts_in() && self.kind.opts_in()
         };
         replaced
@@ -281,25 +281,21 @@ impl<'a> Update<'a> {
     }
 
     /// Builds the new record, which keeps a later repeat of the record that it replaces.
-    pub fn record(&self, replaced: Option<&Record>, stated_at: Millis) -> Record {
+    pub fn record(&self, replaced: Option<&Statement>, stated_at: Millis) -> Statement {
         let kind = self.kind_after(replaced);
         let event = self.event;
-        let mut record = Record::new(self.purpose, kind, event.id, event.revision, stated_at);
-        let extra_time = match (kind, event.valid_until) {
-            (RecordKind::OptInUntil, Some(expiry)) => Some(expiry),
-            _ => replaced
-                .map(Record::repeated_at)
-                .filter(|repeated_at| record.opts_out() && *repeated_at > stated_at),
-        };
-        record.set_extra_time(extra_time.unwrap_or_default());
-        record
+        let record = Statement::new(self.purpose, kind, event.id, event.revision, stated_at);
+        match replaced.map(Statement::repeated_at) {
+            Some(repeat) if record.opts_out() && repeat > stated_at => record.with_repeat(repeat),
+            _ => record.with_expiry(event.valid_until),
+        }
     }
 
     /// Stores which imports contributed to a list's record, so that undoing them removes it.
     /// `stated` returns the subject's records in the namespace that owns the list.
     pub fn attribute_to_imports<'r>(
         &self,
-        record: &mut Record,
+        record: &mut Statement,
         own: SubjectRecords<'_>,
         stated: impl Fn() -> SubjectRecords<'r>,
     ) {
@@ -310,13 +306,13 @@ impl<'a> Update<'a> {
                 let consent = stated().at(self.purpose);
                 !before.kind().is_linked() && !consent.is_some_and(|own| own.revokes(before))
             });
-            record.add_import(before, list.number);
+            *record = record.imported_by(list, before);
         } else if self.event.list.is_some()
-            && record.kind() == RecordKind::OptOut
+            && record.kind() == StatementKind::OptOut
             && let Some(before) = own.at(self.purpose)
         {
             // A copy from a linked identifier only updates the time of an imported record.
-            record.set_extra_time(before.extra_time());
+            *record = record.with_imports_of(before);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use super::change::SubjectChange;
 use crate::state::State;
 use crate::state::preferences::read::merge::RecordView;
-use crate::state::preferences::store::record::{Key, Record, RecordKind, Selector};
+use crate::state::preferences::store::record::{Key, Selector, Statement, StatementKind};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::{
     feature::Feature,
@@ -21,7 +21,7 @@ impl State {
     /// Checks whether a change is redundant, and if so, returns the newest existing record that
     /// matches the change. Returns `None` if the change would have an effect, or if any matching
     /// record is at least a day old.
-    pub fn find_redundant(&self, change: &SubjectChange<'_>) -> Option<Record> {
+    pub fn find_redundant(&self, change: &SubjectChange<'_>) -> Option<Statement> {
         if change.is_direct_statement() && !self.all_linked_opted_out(change) {
             return None;
         }
@@ -35,8 +35,8 @@ impl State {
     pub fn find_repeated(
         &self,
         change: &SubjectChange<'_>,
-        needs_later_time: &dyn Fn(&Record) -> bool,
-    ) -> Option<Record> {
+        needs_later_time: &dyn Fn(&Statement) -> bool,
+    ) -> Option<Statement> {
         // An opt-out must also take effect in the child namespaces. If the request has no tokens
         // for some child namespace, the opt-out cannot be copied to that child. A new event is then
         // needed in this namespace, so the change is not redundant.
@@ -67,7 +67,7 @@ impl State {
         if change.is_direct_statement() && has_new_details {
             return None;
         }
-        let mut newest: Option<Record> = None;
+        let mut newest: Option<Statement> = None;
         for subject in change.tokens {
             let token = std::slice::from_ref(subject);
             let merged = self.merge_records(change.namespace_id, token);
@@ -76,9 +76,8 @@ impl State {
             for (purpose, kind) in change.record_kinds() {
                 let record = if self.asks_to_resubscribe(change, subject, purpose) {
                     let own = self.records.get(&Key::new(change.namespace_id, subject.token));
-                    *own.all().find(|one| {
-                        one.awaits_confirmation()
-                            && one.purpose() == purpose
+                    *own.unconfirmed().find(|one| {
+                        one.purpose() == purpose
                             && one.revision() == own.last_revision()
                             && self.is_recent(one)
                     })?
@@ -88,8 +87,8 @@ impl State {
                 // Unlike the erasure's opt-out, the person's own one propagates.
                 let is_erasure =
                     self.erasures.wrote(&Key::new(change.namespace_id, subject.token), &record);
-                if (kind == RecordKind::OptOut && is_erasure)
-                    || (kind == RecordKind::OptIn && needs_later_time(&record))
+                if (kind == StatementKind::OptOut && is_erasure)
+                    || (kind == StatementKind::OptIn && needs_later_time(&record))
                 {
                     return None;
                 }
@@ -111,7 +110,8 @@ impl State {
                 let own = self.records.get(&Key::new(id, subject.token)).at(*purpose);
                 own.is_some_and(|own| {
                     own.opts_out()
-                        && !SubjectRecords::of(&opt_ins)
+                        && !opt_ins
+                            .records()
                             .consents(&self.registry, *purpose)
                             .any(|opt_in| opt_in.revokes(own))
                 })
@@ -121,14 +121,14 @@ impl State {
 
     /// Returns whether anyone has opted out since an opt-in that the change repeats. That opt-out
     /// could be inherited through a later link, so the repeat must be recorded with its own time.
-    fn follows_opt_out(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
+    fn follows_opt_out(&self, change: &SubjectChange<'_>, existing: &Statement) -> bool {
         existing.stated_at() < change.stated_at(self.log_time)
             && existing.stated_at() <= self.pending_repeats.last_opt_out
     }
 
     /// Returns whether a repeated opt-in must be recorded with its later time. A list can receive a
     /// backdated opt-out afterward, which would otherwise revoke the opt-in.
-    pub fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
+    pub fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Statement) -> bool {
         let age = change.stated_at(self.log_time).0.saturating_sub(existing.stated_at().0);
         self.supports(Feature::ConsentRenewal)
             && age >= limits::CONSENT_RENEWAL_MS
@@ -137,11 +137,11 @@ impl State {
 
     /// Returns the newest existing record if the change is obsolete. A change is obsolete if it
     /// contains only opt-ins, and each of them has already been superseded by a newer opt-in.
-    fn superseding_consent(&self, change: &SubjectChange<'_>) -> Option<Record> {
+    fn superseding_consent(&self, change: &SubjectChange<'_>) -> Option<Statement> {
         if !change.denied.is_empty() {
             return None;
         }
-        let mut newest: Option<Record> = None;
+        let mut newest: Option<Statement> = None;
         for subject in change.tokens {
             let key = Key::new(change.namespace_id, subject.token);
             let records = self.records.get(&key);
@@ -154,13 +154,13 @@ impl State {
                     return None;
                 }
                 let own = records.at(*purpose).copied();
-                newest = newest.into_iter().chain(own).max_by_key(Record::revision);
+                newest = newest.into_iter().chain(own).max_by_key(Statement::revision);
             }
         }
         newest
     }
 
-    fn is_recent(&self, record: &Record) -> bool {
+    fn is_recent(&self, record: &Statement) -> bool {
         let age = self.log_time.0.saturating_sub(record.received_at().0);
         // After a reset of log time, an event ID can be in the future.
         age < limits::REPEAT_WINDOW_MS
@@ -187,19 +187,19 @@ impl State {
         &self,
         view: RecordView<'a>,
         purpose: PurposeId,
-        kind: RecordKind,
+        kind: StatementKind,
         import_time: Option<Millis>,
-    ) -> Option<&'a Record> {
+    ) -> Option<&'a Statement> {
         let registry = &*self.registry;
         let records = view.own;
         if import_time.is_some() && !records.accepts(registry, purpose, kind, import_time) {
             return records.at(purpose);
         }
-        if kind == RecordKind::Unconfirmed {
+        if kind == StatementKind::Unconfirmed {
             return records.deciding_record(registry, purpose);
         }
-        let is_recent = |record: &&Record| self.is_recent(record);
-        if kind == RecordKind::SignalOptOut {
+        let is_recent = |record: &&Statement| self.is_recent(record);
+        if kind == StatementKind::SignalOptOut {
             let signal = records.signal_at(purpose);
             // Match only a signal that was received for this identifier. A signal that was
             // propagated from a linked identifier does not make the new signal redundant.
@@ -210,13 +210,14 @@ impl State {
         }
         let own = records.at(purpose).filter(is_recent);
         own.filter(|own| {
-            own.kind() == kind || (own.kind(), kind) == (RecordKind::Separate, RecordKind::OptOut)
+            own.kind() == kind
+                || (own.kind(), kind) == (StatementKind::Separate, StatementKind::OptOut)
         })
         .filter(|own| match kind {
             // A repeated opt-in is redundant only if the purpose is not currently denied, and
             // neither the purpose's definition nor its consent text has changed since the
             // previous opt-in.
-            RecordKind::OptIn => {
+            StatementKind::OptIn => {
                 self.denial_at(view, purpose, &|_| true).is_none()
                     && own.revision() > registry.last_consent_needed(purpose)
                     && own.revision() > registry.consent_since(purpose)
@@ -249,7 +250,7 @@ impl<'a> SubjectRecords<'a> {
         self,
         registry: &Registry,
         purpose: PurposeId,
-    ) -> impl Iterator<Item = &'a Record> {
+    ) -> impl Iterator<Item = &'a Statement> {
         let covers = move |id: PurposeId| id == purpose || registry.is_descendant(id, purpose);
         self.iter().filter(move |own| {
             let mut others = registry.also_denied_by(own.purpose()).iter();
@@ -293,18 +294,18 @@ impl<'a> SubjectRecords<'a> {
         self,
         registry: &Registry,
         purpose: PurposeId,
-        kind: RecordKind,
+        kind: StatementKind,
         import_time: Option<Millis>,
     ) -> bool {
         match (kind, import_time) {
-            (RecordKind::SignalOptOut, _) => !self.opted_in_after_signal(registry, purpose),
-            (RecordKind::Unconfirmed, _) => self.deciding_record(registry, purpose).is_none(),
+            (StatementKind::SignalOptOut, _) => !self.opted_in_after_signal(registry, purpose),
+            (StatementKind::Unconfirmed, _) => self.deciding_record(registry, purpose).is_none(),
             // An imported row always replaces a propagated opt-out or an unconfirmed opt-in,
             // regardless of the row's date, because the person did not state either of those
             // preferences for this identifier.
-            (RecordKind::OptOut, Some(at)) => self.at(purpose).is_none_or(|own| {
+            (StatementKind::OptOut, Some(at)) => self.at(purpose).is_none_or(|own| {
                 own.kind().is_linked()
-                    || own.kind() == RecordKind::Unconfirmed
+                    || own.kind() == StatementKind::Unconfirmed
                     || own.stated_at() < at
             }),
             _ => true,

@@ -18,7 +18,7 @@ use refrain_proto::persisted::{DeferredRepeat, StateHeader};
 
 use crate::state::State;
 use crate::state::apply::Apply;
-use crate::state::preferences::store::record::{Key, Record};
+use crate::state::preferences::store::record::{Key, Statement};
 use crate::state::registry::NamespaceId;
 use crate::{
     command::Signal,
@@ -101,7 +101,7 @@ impl State {
         let before = self.records.get(&key).at(purpose).copied();
         self.records.repeat(&key, purpose, at);
         self.track_opt_out(at);
-        let advanced = |record: &Record| {
+        let advanced = |record: &Statement| {
             !record.opts_in() && at > record.repeated_at() && at >= record.stated_at()
         };
         let Some(before) =

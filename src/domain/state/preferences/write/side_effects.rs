@@ -7,7 +7,7 @@ use crate::state::State;
 use crate::state::apply::Apply;
 use crate::state::preferences::lists::rows::ListRow;
 use crate::state::preferences::people::{graph::Graph, links::Identifier};
-use crate::state::preferences::store::record::{Key, Record};
+use crate::state::preferences::store::record::{Key, Statement};
 use crate::state::registry::NamespaceId;
 use crate::{
     feature::Feature,
@@ -170,7 +170,7 @@ impl State {
     }
 
     pub(crate) fn has_opt_in(&self, key: &Key) -> bool {
-        self.records.get(key).iter().any(Record::opts_in)
+        self.records.get(key).iter().any(Statement::opts_in)
     }
 
     /// Returns the more specific of two purposes, or `None` if neither covers the other.

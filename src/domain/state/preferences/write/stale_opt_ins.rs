@@ -8,7 +8,7 @@ use std::iter;
 use super::change::SubjectChange;
 use crate::state::State;
 use crate::state::preferences::read::merge::RecordView;
-use crate::state::preferences::store::{record::Record, records::SubjectRecords};
+use crate::state::preferences::store::{record::Statement, records::SubjectRecords};
 use crate::{
     change::OverrideTerms,
     command::{SetPreference, Signal},
@@ -109,7 +109,7 @@ impl State {
             let covered = self.purpose_id(name)?;
             let recorded = view.own.iter().chain(view.inherited.iter()).chain(listed.iter());
             let descendants = recorded
-                .map(Record::purpose)
+                .map(Statement::purpose)
                 .filter(|purpose| self.registry.is_descendant(*purpose, covered));
             for purpose in iter::once(covered).chain(descendants) {
                 self.check_seen(view, purpose, seen)?;

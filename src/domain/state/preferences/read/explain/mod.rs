@@ -6,13 +6,13 @@ mod statements;
 
 use std::cmp::Reverse;
 
-use refrain_proto::v1::{DecisionRule as Rule, Explanation, Statement};
+use refrain_proto::v1::{self, DecisionRule as Rule, Explanation};
 
 use self::statements::Statements;
 use super::decide::{DecisionQuery, Evaluation, Finding, Verdict};
 use super::last_word::Checked;
 use super::merge::{MergedRecords, MergedSubject};
-use crate::state::{State, preferences::Record};
+use crate::state::{State, preferences::Statement};
 use crate::{IdentifierType, Mark, Namespace, PurposeName, Region, Rejection, SubjectToken};
 
 /// Maximum length of each list of statements in an explanation.
@@ -100,7 +100,7 @@ impl Explainer<'_> {
         let deciding = evaluation
             .findings(evaluated)
             .filter(|(_, one)| one.is_like(decided))
-            .min_by_key(|(_, one)| one.record().is_some_and(Record::is_copy));
+            .min_by_key(|(_, one)| one.record().is_some_and(Statement::is_copy));
         let Some((tokens, finding)) = deciding else {
             return Explanation::default();
         };
@@ -117,7 +117,7 @@ impl Explainer<'_> {
             let mut others = self.other_denials(evaluation, evaluated, finding);
             // The deciding statement replaces earlier ones of its kind.
             let topic =
-                |of: &Statement| (of.identifier, of.kind, of.purpose.clone(), of.list.clone());
+                |of: &v1::Statement| (of.identifier, of.kind, of.purpose.clone(), of.list.clone());
             others.retain(|other| explanation.statement.as_ref().map(topic) != Some(topic(other)));
             explanation.other_denials = newest(others);
             let deciding = self.state.registry.deciding_type(evaluation.id);
@@ -188,9 +188,9 @@ impl Explainer<'_> {
         evaluation: &Evaluation<'_>,
         evaluated: &MergedSubject<'_>,
         decided: Finding<'_>,
-    ) -> Vec<Statement> {
+    ) -> Vec<v1::Statement> {
         let is_deciding =
-            |record: &Record| decided.record().is_some_and(|one| is_same(one, record));
+            |record: &Statement| decided.record().is_some_and(|one| is_same(one, record));
         let denial = |(tokens, merged): &(&[SubjectToken], MergedRecords)| {
             let view =
                 self.state.identifier_view(evaluated.namespace, tokens, merged, evaluation.at);
@@ -245,10 +245,10 @@ impl Explainer<'_> {
     }
 
     /// Returns the subject's opt-outs that would deny the purpose if nothing outranked them.
-    fn opt_outs(&self, evaluation: &Evaluation<'_>, finding: Finding<'_>) -> Vec<Statement> {
+    fn opt_outs(&self, evaluation: &Evaluation<'_>, finding: Finding<'_>) -> Vec<v1::Statement> {
         let (state, id) = (self.state, evaluation.id);
         let registry = &*state.registry;
-        let is_relevant = |record: &&Record| {
+        let is_relevant = |record: &&Statement| {
             let mut denying = registry.also_denied_by(id).iter().chain([&id]);
             let is_suspended_part = matches!(finding, Finding::Overridden(_))
                 && registry.is_descendant(record.purpose(), id);
@@ -269,8 +269,8 @@ impl Explainer<'_> {
 }
 
 /// Returns the newest statements, without copies of each other.
-fn newest(statements: impl IntoIterator<Item = Statement>) -> Vec<Statement> {
-    let time = |one: &Statement| one.stated_at.map(|at| (at.seconds, at.nanos));
+fn newest(statements: impl IntoIterator<Item = v1::Statement>) -> Vec<v1::Statement> {
+    let time = |one: &v1::Statement| one.stated_at.map(|at| (at.seconds, at.nanos));
     let mut all: Vec<_> = statements.into_iter().collect();
     all.sort_by_key(|one| (Reverse(time(one)), one.purpose.clone(), one.inherited));
     all.dedup_by(|next, one| time(next) == time(one) && next.purpose == one.purpose);
@@ -279,7 +279,7 @@ fn newest(statements: impl IntoIterator<Item = Statement>) -> Vec<Statement> {
 }
 
 impl<'a> Finding<'a> {
-    fn record(self) -> Option<&'a Record> {
+    fn record(self) -> Option<&'a Statement> {
         match self {
             Self::Denied(denial) => Some(denial.record),
             Self::Unconfirmed(record) | Self::OptedIn(record) => Some(record),
@@ -302,7 +302,7 @@ impl<'a> Finding<'a> {
 }
 
 /// Returns whether two records come from one statement or its copies.
-fn is_same(one: &Record, other: &Record) -> bool {
-    let identity = |of: &Record| (of.purpose(), of.stated_at(), of.opts_in(), of.is_bounce());
+fn is_same(one: &Statement, other: &Statement) -> bool {
+    let identity = |of: &Statement| (of.purpose(), of.stated_at(), of.opts_in(), of.is_bounce());
     identity(one) == identity(other)
 }

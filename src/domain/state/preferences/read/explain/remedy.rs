@@ -8,7 +8,7 @@ use crate::state::preferences::read::{
     decide::{Evaluation, Reason, Verdict},
     merge::{MergedRecords, MergedSubject},
 };
-use crate::state::preferences::store::record::{Companions, Record, RecordKind};
+use crate::state::preferences::store::record::{Companions, Statement, StatementKind};
 use crate::{Decision, EventId, IdentifierType, Millis, SubjectToken, limits, registry::PurposeId};
 
 /// Some of a subject's identifiers.
@@ -35,7 +35,7 @@ impl Explainer<'_> {
         let purposes = [evaluation.id];
         let denies = |tokens: &&[SubjectToken]| {
             // An opt-out does not replace an opt-in that expires.
-            let verdict = self.assume(evaluation, &[tokens], &purposes, RecordKind::Separate);
+            let verdict = self.assume(evaluation, &[tokens], &purposes, StatementKind::Separate);
             verdict.decision == Decision::Deny
         };
         let tokens = self.subject.identifiers().map(|(tokens, _)| *tokens).find(denies)?;
@@ -52,7 +52,7 @@ impl Explainer<'_> {
         denied.chunks(1).chain([&denied[..], &all]).find_map(|consenting| {
             let mut purposes = Vec::new();
             loop {
-                let verdict = self.assume(evaluation, consenting, &purposes, RecordKind::OptIn);
+                let verdict = self.assume(evaluation, consenting, &purposes, StatementKind::OptIn);
                 if verdict.decision == Decision::Allow {
                     return Some(self.change(Change::OptIn, consenting, &purposes));
                 }
@@ -72,7 +72,7 @@ impl Explainer<'_> {
         evaluation: &Evaluation<'_>,
         changed: &Identifiers<'_>,
         purposes: &[PurposeId],
-        kind: RecordKind,
+        kind: StatementKind,
     ) -> Verdict {
         let (state, namespace) = (self.state, self.subject.namespace);
         let mut all = self.subject.identifiers().map(|(tokens, merged)| {
@@ -84,7 +84,7 @@ impl Explainer<'_> {
             let mut records = MergedRecords::of(view);
             for purpose in purposes.iter().filter(|_| changed.contains(tokens)) {
                 let (id, at) = (EventId(Uuid::nil()), Millis(evaluation.at.0 + 1));
-                let mut record = Record::new(*purpose, kind, id, state.revision + 1, at);
+                let mut record = Statement::new(*purpose, kind, id, state.revision + 1, at);
                 // An opt-in marks a number as reused if its links suggest a household.
                 let is_number = tokens[0].identifier_type == IdentifierType::PHONE;
                 let is_shared = state.looks_shared(namespace, tokens)

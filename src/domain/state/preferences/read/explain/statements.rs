@@ -1,6 +1,6 @@
 //! Traces records to the statements that they come from, as far as the caller may see them.
 
-use refrain_proto::v1::{Statement, StatementKind};
+use refrain_proto::v1::{self, StatementKind as Kind};
 
 use super::{Audience, Visibility};
 use crate::state::preferences::people::{
@@ -8,7 +8,7 @@ use crate::state::preferences::people::{
     sources::{Inheritance, Source},
 };
 use crate::state::preferences::read::decide::{Evaluation, Finding};
-use crate::state::preferences::store::record::{Key, Layer, Record, RecordKind};
+use crate::state::preferences::store::record::{Key, Layer, Statement, StatementKind};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Millis, SubjectToken, Token, TokenRole, registry::PurposeId};
 
@@ -16,7 +16,7 @@ use crate::{IdentifierType, Millis, SubjectToken, Token, TokenRole, registry::Pu
 #[derive(Clone, Copy)]
 struct Held {
     key: Key,
-    record: Record,
+    record: Statement,
     member: usize,
 }
 
@@ -82,9 +82,9 @@ impl<'a> Statements<'a> {
         &self,
         evaluation: &Evaluation<'_>,
         position: Option<u32>,
-        record: &Record,
-    ) -> Option<Statement> {
-        let identity = |one: &Record| (one.event_id(), one.purpose(), one.opts_in());
+        record: &Statement,
+    ) -> Option<v1::Statement> {
+        let identity = |one: &Statement| (one.event_id(), one.purpose(), one.opts_in());
         let found = self.held.iter().filter(|one| identity(&one.record) == identity(record));
         let held = found.min_by_key(|one| self.distance(one, position))?;
         self.statement(evaluation, held, position)
@@ -97,7 +97,7 @@ impl<'a> Statements<'a> {
         evaluation: &Evaluation<'_>,
         denial: Finding<'_>,
         position: Option<u32>,
-    ) -> Vec<Statement> {
+    ) -> Vec<v1::Statement> {
         let purpose =
             if let Finding::Denied(found) = denial { found.purpose } else { evaluation.id };
         let is_relevant = |Held { record, .. }: &&Held| {
@@ -112,11 +112,11 @@ impl<'a> Statements<'a> {
 
     /// Returns the opt-outs that an identifier inherits with the person's next write, as it may
     /// after an erasure or a change of parent. Includes those that it has inherited already.
-    pub fn due_inheritance(&self, tokens: &[SubjectToken]) -> Vec<Record> {
+    pub fn due_inheritance(&self, tokens: &[SubjectToken]) -> Vec<Statement> {
         let copy = |Source { topic, record, .. }: &Source| {
             let kind =
-                if topic.is_part { RecordKind::InheritedPart } else { RecordKind::Inherited };
-            Record::new(
+                if topic.is_part { StatementKind::InheritedPart } else { StatementKind::Inherited };
+            Statement::new(
                 topic.purpose,
                 kind,
                 record.event_id(),
@@ -171,7 +171,7 @@ impl<'a> Statements<'a> {
         evaluation: &Evaluation<'_>,
         held: &Held,
         position: Option<u32>,
-    ) -> Option<Statement> {
+    ) -> Option<v1::Statement> {
         let (state, record) = (self.state, &held.record);
         let visibility = self.visibility(self.namespace, record.purpose());
         if visibility == Visibility::Nothing {
@@ -185,7 +185,7 @@ impl<'a> Statements<'a> {
         };
         let is_local = self.owner(held) == self.namespace;
         let repeated_at = Some(record.repeated_at()).filter(|at| *at > record.stated_at());
-        let mut statement = Statement {
+        let mut statement = v1::Statement {
             kind: self.kind(evaluation, held, visibility).into(),
             purpose: state.registry.name(record.purpose())?.to_string(),
             stated_at: Some(record.stated_at().timestamp()),
@@ -227,31 +227,26 @@ impl<'a> Statements<'a> {
         Some(statement)
     }
 
-    fn kind(
-        &self,
-        evaluation: &Evaluation<'_>,
-        held: &Held,
-        visibility: Visibility,
-    ) -> StatementKind {
+    fn kind(&self, evaluation: &Evaluation<'_>, held: &Held, visibility: Visibility) -> Kind {
         let (state, record) = (self.state, &held.record);
         let is_erasure =
             record.layer() == Layer::Erasure || state.erasures.wrote(&held.key, record);
         if record.awaits_confirmation() {
-            StatementKind::Unconfirmed
+            Kind::Unconfirmed
         } else if record.opts_in() {
             let below = state.registry.path(evaluation.id).take_while(|id| *id != record.purpose());
             let mut steps = below.chain([record.purpose()]);
             let has_ended = record.valid_until().is_some_and(|end| end <= evaluation.at)
                 || steps.any(|id| record.revision() <= state.registry.consent_since(id));
-            if has_ended { StatementKind::EndedConsent } else { StatementKind::Consent }
+            if has_ended { Kind::EndedConsent } else { Kind::Consent }
         } else if record.is_bounce() {
-            StatementKind::Bounce
+            Kind::Bounce
         } else if record.is_signal() {
-            StatementKind::Signal
+            Kind::Signal
         } else if is_erasure && visibility == Visibility::History {
-            StatementKind::Erasure
+            Kind::Erasure
         } else {
-            StatementKind::OptOut
+            Kind::OptOut
         }
     }
 }

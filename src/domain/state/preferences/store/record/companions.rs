@@ -1,6 +1,6 @@
 //! The kinds of identifiers that an opt-in named beside the one that stores it.
 
-use super::{REVISION_BITS, Record, U48};
+use super::{Statement, U48, statement::REVISION_BITS};
 use crate::{IdentifierType, SubjectToken};
 
 /// A set of the kinds of identifiers that tell people apart. Numbers and devices do not, because
@@ -53,7 +53,7 @@ impl Companions {
     }
 }
 
-impl Record {
+impl Statement {
     /// Returns the companions of an opt-in, unless it is from before feature level 19.
     pub fn companions(&self) -> Option<Companions> {
         let bits = self.revision.get() >> REVISION_BITS;

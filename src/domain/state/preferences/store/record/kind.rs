@@ -1,14 +1,15 @@
-//! The kinds of records, and the layers in which they are stored.
+//! The kinds of statements, and the layers in which they are stored.
 
 use crate::command::{Change, Signal};
 use crate::event::{Event, EventKind};
 
-/// The meaning and source of a record, encoded as the first byte of its row.
+/// The meaning and source of a statement, encoded as the first byte of its row. Pointers and
+/// marks use the numbers 35 to 37 and 41 to 43.
 ///
 /// Browser signals are stored separately from stated preferences, so a subject can have one of each
 /// for the same purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
-pub enum RecordKind {
+pub enum StatementKind {
     /// The person opted out.
     OptOut = 1,
     /// The person opted in.
@@ -19,12 +20,11 @@ pub enum RecordKind {
     LinkedOptOut = 20,
     /// A copy of a linked identifier's browser signal, from before feature level 17.
     LinkedSignal = 21,
-    /// A tombstone for an opt-out that was removed, for example by unlinking. It preserves the
-    /// revision of the subject's latest event, which is needed to read the subject's history.
+    /// The removal of an opt-out. Each `Released` kind is read back as a [`super::Tombstone`].
     Released = 22,
-    /// A tombstone for a browser signal opt-out that was removed.
+    /// The removal of a browser signal opt-out.
     ReleasedSignal = 23,
-    /// The person opted in until an expiry time, which is stored in the record's `extra` field.
+    /// The person opted in until an expiry time.
     OptInUntil = 24,
     /// The person requested a double opt-in but has not confirmed it yet.
     Unconfirmed = 25,
@@ -38,16 +38,10 @@ pub enum RecordKind {
     ReleasedKept = 32,
     Separate = 33,
     Erasure = 34,
-    ParentToken = 35,
-    ChildToken = 36,
-    SuffixToken = 37,
     Bounce = 38,
     ReleasedBounce = 39,
     Pending = 40,
-    ConnectsFrom = 41,
-    ConnectsTo = 42,
-    Mark = 43,
-    // See `Record::is_part`.
+    // See `Statement::is_part`.
     InheritedPart = 44,
     ReleasedPart = 45,
     KeptPart = 46,
@@ -70,14 +64,9 @@ pub enum Layer {
     Bounce,
     /// A double opt-in that was requested while the purpose was denied. It affects no decision.
     Pending,
-    /// One of the two identifiers that a token connected, with its `RecordKind`. See
-    /// `people::connectors`.
-    Connector(u8),
-    /// A mark, or a pointer to another token, with its `RecordKind`. See `people::pointers`.
-    Pointer(u8),
 }
 
-impl RecordKind {
+impl StatementKind {
     /// Returns the kind of record written by a change from the given source.
     pub fn for_change(change: Change, signal: Signal) -> Self {
         match (change, signal) {
@@ -119,12 +108,23 @@ impl RecordKind {
             Self::Erasure => Layer::Erasure,
             Self::Bounce | Self::ReleasedBounce => Layer::Bounce,
             Self::Pending => Layer::Pending,
-            Self::ConnectsFrom | Self::ConnectsTo => Layer::Connector(self as u8),
-            Self::ParentToken | Self::ChildToken | Self::SuffixToken | Self::Mark => {
-                Layer::Pointer(self as u8)
-            }
             _ => Layer::Stated,
         }
+    }
+
+    /// Returns `false` for a tombstone or a pending opt-in, which affect no decision.
+    pub(super) fn is_active(self) -> bool {
+        !matches!(
+            self,
+            Self::Released
+                | Self::ReleasedSignal
+                | Self::ReleasedInherited
+                | Self::ReleasedInheritedSignal
+                | Self::ReleasedKept
+                | Self::ReleasedPart
+                | Self::ReleasedBounce
+                | Self::Pending
+        )
     }
 
     pub fn opts_in(self) -> bool {

@@ -53,6 +53,37 @@ impl Records {
         rows.map_or(&[], Vec::as_slice)
     }
 
+    /// Returns the rows behind a list's entry.
+    pub(crate) fn entry_rows(&self, key: &Key, selector: Selector) -> Vec<Contribution> {
+        let Some(entry) = self.get(key).selected(selector).filter(|entry| entry.kind().is_entry())
+        else {
+            return Vec::new();
+        };
+        let mut rows = self.contributions(key).to_vec();
+        rows.retain(|row| row.belongs_to(selector));
+        if rows.is_empty() {
+            rows.push(Contribution {
+                kind: ContributionKind::Dated,
+                tag: selector.purpose.0,
+                is_bounce: selector.is_bounce(),
+                at: entry.stated_at(),
+                imports: entry.imports(),
+            });
+        }
+        rows
+    }
+
+    pub(crate) fn set_entry_rows(&mut self, key: Key, selector: Selector, rows: &[Contribution]) {
+        let stored = if rows.len() > 1 { rows } else { &[] };
+        self.replace_contributions(key, |row| row.belongs_to(selector), stored.iter().copied());
+        if let Some(imports) = rows.iter().map(|row| row.imports).reduce(ImportRange::union)
+            && let Some(entry) = self.get(&key).selected(selector).copied()
+            && entry.imports() != imports
+        {
+            self.put(key, entry.with_imports(imports));
+        }
+    }
+
     pub fn replace_contributions(
         &mut self,
         key: Key,

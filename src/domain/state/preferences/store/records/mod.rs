@@ -2,7 +2,9 @@
 
 mod contributions;
 mod devices;
+mod gate_rows;
 mod numbers;
+mod set;
 mod shard;
 mod snapshot;
 mod subject;
@@ -11,20 +13,22 @@ use std::collections::BTreeMap;
 
 use std::sync::Arc;
 
-use refrain_sha256::Sha256;
-
 use self::shard::Shard;
 use super::link_row::Link;
-use super::record::{ImportRange, Key, Record, RecordKind, Selector, row};
+use super::record::{
+    ImportRange, Key, Packed, Pointer, Selector, Statement, StatementKind, StoredMark,
+};
 use super::region_row::region_hash;
 use super::table::CompactMap;
 use crate::state::hash::Sum;
 use crate::state::registry::NamespaceId;
-use crate::{ids::Millis, region::Region, registry::PurposeId, token::Token};
+use crate::{event::ListRef, ids::Millis, region::Region, registry::PurposeId, token::Token};
 
 pub use contributions::{Contribution, ContributionKind};
 pub use devices::Attached;
+pub use gate_rows::GateRow;
 pub use numbers::Number;
+pub use set::StatementSet;
 pub use snapshot::RecordPosition;
 pub use subject::SubjectRecords;
 
@@ -108,7 +112,7 @@ impl Records {
             .then(|| shard.pairs.of_token(token))
             .into_iter()
             .flatten()
-            .map(|(key, pair)| (key.namespace(), SubjectRecords::of(pair)));
+            .map(|(key, pair)| (key.namespace(), SubjectRecords::new(pair)));
         entries.map(|(key, first)| (key.namespace(), shard.records(key, first))).chain(pairs)
     }
 
@@ -139,25 +143,38 @@ impl Records {
         &self.shards[self.shard_of(&Key::new(NamespaceId(0), token))]
     }
 
-    /// Inserts a record, replacing any existing record with the same selector.
-    pub fn put(&mut self, key: Key, record: Record) {
+    /// Inserts a statement, replacing any existing one with the same selector.
+    pub fn put(&mut self, key: Key, statement: Statement) {
+        self.put_packed(key, Packed::Statement(statement));
+    }
+
+    /// Inserts a pointer, replacing any existing one of the same kind.
+    pub fn put_pointer(&mut self, key: Key, pointer: Pointer) {
+        self.put_packed(key, Packed::Pointer(pointer));
+    }
+
+    pub fn put_mark(&mut self, key: Key, mark: StoredMark) {
+        self.put_packed(key, Packed::Mark(mark));
+    }
+
+    fn put_packed(&mut self, key: Key, record: Packed) {
         let shard = self.shard_mut(&key);
         let before = shard.put(key, record);
-        shard.extra_count += u64::from(has_extra(&record));
-        shard.extra_count -= u64::from(before.as_ref().is_some_and(has_extra));
+        shard.extra_count += u64::from(record.extra() > 0);
+        shard.extra_count -= u64::from(before.is_some_and(|before| before.extra() > 0));
         self.update_totals(key, record, before);
     }
 
     /// Deletes all records of a subject, including tombstones, and its region.
     pub fn remove(&mut self, key: Key) {
         self.replace_contributions(key, |_| true, []);
-        let records: Vec<Record> = self.get(&key).all().copied().collect();
+        let records: Vec<Packed> = self.get(&key).packed().copied().collect();
         let shard = self.shard_mut(&key);
         shard.first.remove(&key);
         shard.pairs.remove(&key);
         shard.more.remove(&key);
         shard.records -= records.len() as u64;
-        shard.extra_count -= records.iter().filter(|record| has_extra(record)).count() as u64;
+        shard.extra_count -= records.iter().filter(|record| record.extra() > 0).count() as u64;
         let region = shard.regions.remove(&key);
         for record in &records {
             let counts = Arc::make_mut(&mut self.counts);
@@ -168,8 +185,8 @@ impl Records {
             if *count == Counts::default() {
                 counts.remove(&count_key);
             }
-            self.update_occupancy(key.namespace(), record.is_active(), false);
-            self.sum.iter_mut().for_each(|sum| sum.sub(hash(&key, record)));
+            self.update_occupancy(key.namespace(), record.active().is_some(), false);
+            self.sum.iter_mut().for_each(|sum| sum.sub(record.hash(&key)));
         }
         if let Some(region) = region {
             *Arc::make_mut(&mut self.region_counts).entry(key.namespace()).or_default() -= 1;
@@ -181,19 +198,19 @@ impl Records {
     }
 
     /// Updates the counts and the hash sum after `record` has replaced `before`.
-    fn update_totals(&mut self, key: Key, record: Record, before: Option<Record>) {
+    fn update_totals(&mut self, key: Key, record: Packed, before: Option<Packed>) {
         let count_key = (key.namespace(), record.purpose());
         let counts = Arc::make_mut(&mut self.counts).entry(count_key).or_default();
         counts[count_index(&record)] += 1;
         if let Some(before) = &before {
             counts[count_index(before)] -= 1;
         }
-        let was_active = before.as_ref().is_some_and(Record::is_active);
-        self.update_occupancy(key.namespace(), was_active, record.is_active());
+        let was_active = before.as_ref().and_then(Packed::active).is_some();
+        self.update_occupancy(key.namespace(), was_active, record.active().is_some());
         if let Some(sum) = &mut self.sum {
-            sum.add(hash(&key, &record));
+            sum.add(record.hash(&key));
             if let Some(before) = &before {
-                sum.sub(hash(&key, before));
+                sum.sub(before.hash(&key));
             }
         }
     }
@@ -217,49 +234,48 @@ impl Records {
     /// Records that the subject repeated their opt-out of a purpose at time `at`. Returns `false`
     /// if there is no such opt-out.
     pub fn repeat(&mut self, key: &Key, purpose: PurposeId, at: Millis) -> bool {
-        let latest = self.get(key).repeatable(purpose).map(Record::selector);
+        let latest = self.get(key).repeatable(purpose).map(Statement::selector);
         self.repeat_selected(key, latest.unwrap_or(Selector::stated(purpose)), at)
     }
 
     /// Like [`Self::repeat`], for an opt-out in any layer.
     pub fn repeat_selected(&mut self, key: &Key, selector: Selector, at: Millis) -> bool {
         let shard = self.shard_mut(key);
-        let Some(record) = shard.find_mut(key, selector) else {
+        let Some(Packed::Statement(record)) = shard.find_mut(key, selector.into()) else {
             return false;
         };
         if record.opts_in() {
             return false;
         }
-        let first = !has_extra(record);
-        record.set_extra_time(at.max(record.extra_time()));
+        let first = record.repeated_at() == Millis(0);
+        *record = record.with_repeat(at.max(record.repeated_at()));
         shard.extra_count += u64::from(first);
         true
     }
 
-    /// Records that import `number` also contains a subject that is already on the list. This
+    /// Records that the import of `row` also contains a subject that is already on the list. This
     /// extends the range of import numbers that is stored in the subject's record.
-    pub fn add_import(&mut self, key: &Key, purpose: PurposeId, number: u32) {
+    pub fn add_import(&mut self, key: &Key, purpose: PurposeId, row: &ListRef) {
         let existing = self.get(key).at(purpose).copied();
-        if let Some(mut record) =
+        if let Some(before) =
             existing.filter(|record| record.opts_out() && !record.kind().is_linked())
         {
-            let before = record;
-            record.add_import(Some(&before), number);
+            let record = before.imported_by(row, Some(&before));
             if record != before {
                 self.put(*key, record);
             }
         }
     }
 
-    /// Applies [`Record::redated`] to all records.
+    /// Applies `Packed::redated` to all records.
     pub fn reset_time(&mut self, now: Millis, last_correct: Millis) {
         for index in 0..self.shards.len() {
             let before = Arc::clone(&self.shards[index]);
             for (key, records) in before.subjects() {
-                for record in records.all() {
+                for record in records.packed() {
                     let redated = record.redated(now, last_correct);
                     if redated != *record {
-                        self.put(*key, redated);
+                        self.put_packed(*key, redated);
                     }
                 }
             }
@@ -281,25 +297,27 @@ impl Records {
         entries.map(|(key, _)| *key)
     }
 
-    /// Returns all records, ordered by shard, key and selector.
-    pub fn iter(&self) -> impl Iterator<Item = (Key, Record)> + '_ {
-        self.select(|_| true)
+    /// Returns all active statements, ordered by shard, key and selector.
+    pub fn iter(&self) -> impl Iterator<Item = (Key, Statement)> + '_ {
+        self.select(|_| true).filter_map(|(key, record)| Some((key, *record.active()?)))
     }
 
-    /// Returns the opt-outs that have been repeated. The result also includes records from imported
-    /// lists, because they store their import range in the same field as the repeat time.
-    pub fn repeated(&self) -> impl Iterator<Item = (Key, Record)> + '_ {
-        self.select(|record| record.repeated_at() > Millis(0))
+    /// Returns the opt-outs that have a [`Statement::repeated_at`], including entries of lists.
+    pub fn repeated(&self) -> impl Iterator<Item = (Key, Statement)> + '_ {
+        let with_extra = self.select(|record| record.extra() > 0);
+        let statements = with_extra.filter_map(|(key, record)| Some((key, *record.active()?)));
+        statements.filter(|(_, statement)| !statement.opts_in())
     }
 
-    fn select(&self, wanted: fn(&Record) -> bool) -> impl Iterator<Item = (Key, Record)> + '_ {
+    /// Returns the `wanted` records, ordered by shard, key and slot.
+    fn select(&self, wanted: fn(&Packed) -> bool) -> impl Iterator<Item = (Key, Packed)> + '_ {
         self.shards.iter().flat_map(move |shard| {
             let mut selected = Vec::new();
             for (key, records) in shard.subjects() {
-                let records = records.all().filter(|record| wanted(record));
+                let records = records.packed().filter(|record| wanted(record));
                 selected.extend(records.map(|record| (*key, *record)));
             }
-            selected.sort_by_key(|(key, record)| (*key, record.selector()));
+            selected.sort_by_key(|(key, record)| (*key, record.slot()));
             selected
         })
     }
@@ -414,7 +432,7 @@ impl Records {
     pub fn bytes(&self) -> (usize, usize) {
         let record_bytes = |shard: &Arc<Shard>| {
             let more = shard.more.iter().map(|(_, more)| more.capacity()).sum::<usize>()
-                * size_of::<Record>();
+                * size_of::<Packed>();
             shard.first.bytes() + shard.pairs.bytes() + shard.more.bytes() + more
         };
         let links = |shard: &Arc<Shard>| {
@@ -431,33 +449,21 @@ fn copied<V: Copy>(map: &CompactMap<V>) -> impl Iterator<Item = (Key, V)> {
 }
 
 /// Returns the index in [`Counts`] for a record's kind.
-fn count_index(record: &Record) -> usize {
-    match record.kind() {
-        RecordKind::OptOut
-        | RecordKind::LinkedOptOut
-        | RecordKind::Inherited
-        | RecordKind::InheritedPart
-        | RecordKind::Erasure => 0,
-        RecordKind::OptIn | RecordKind::OptInUntil => 1,
-        RecordKind::SignalOptOut | RecordKind::LinkedSignal | RecordKind::InheritedSignal => 2,
-        RecordKind::ParentToken
-        | RecordKind::ChildToken
-        | RecordKind::SuffixToken
-        | RecordKind::ConnectsFrom
-        | RecordKind::ConnectsTo
-        | RecordKind::Mark => 4,
+fn count_index(record: &Packed) -> usize {
+    let Packed::Statement(statement) = record else {
+        return 4;
+    };
+    match statement.kind() {
+        StatementKind::OptOut
+        | StatementKind::LinkedOptOut
+        | StatementKind::Inherited
+        | StatementKind::InheritedPart
+        | StatementKind::Erasure => 0,
+        StatementKind::OptIn | StatementKind::OptInUntil => 1,
+        StatementKind::SignalOptOut
+        | StatementKind::LinkedSignal
+        | StatementKind::InheritedSignal => 2,
         _ => 3,
-    }
-}
-
-fn has_extra(record: &Record) -> bool {
-    record.extra_time() > Millis(0)
-}
-
-fn hash(key: &Key, record: &Record) -> [u8; 32] {
-    match record.valid_until() {
-        Some(at) => Sha256::digest(&[&row(key, record), &at.0.to_be_bytes()]),
-        None => Sha256::digest(&[&row(key, record)]),
     }
 }
 
@@ -474,9 +480,10 @@ mod tests {
         Key::new(NamespaceId(0), token)
     }
 
-    fn record(purpose: u16, revision: Revision) -> Record {
+    fn record(purpose: u16, revision: Revision) -> Packed {
         let id = EventId::new(Millis(0), [0; 10]);
-        Record::new(PurposeId(purpose), RecordKind::OptOut, id, revision, Millis(0))
+        let kind = StatementKind::OptOut;
+        Packed::Statement(Statement::new(PurposeId(purpose), kind, id, revision, Millis(0)))
     }
 
     #[test]
@@ -490,7 +497,7 @@ mod tests {
         assert_eq!(shard.put(key(1), record(2, 5)), Some(record(2, 3)));
         assert_eq!((shard.first.len(), shard.records), (1, 3));
         let records = shard.records(&key(1), shard.first.get(&key(1)).unwrap());
-        assert_eq!(records.at(PurposeId(2)), Some(&record(2, 5)));
+        assert_eq!(records.at(PurposeId(2)), record(2, 5).active());
         assert_eq!(records.last_revision(), 5);
     }
 
@@ -499,16 +506,16 @@ mod tests {
         let mut records = Records::small();
         for (n, purposes) in [(1, 1), (2, 3), (3, 2), (4, 1)] {
             for purpose in 0..purposes {
-                records.put(key(n), record(purpose, 1));
+                records.put_packed(key(n), record(purpose, 1));
             }
         }
-        let all: Vec<_> = records.iter().collect();
+        let all: Vec<_> = records.select(|_| true).collect();
         for batch_size in 1..all.len() {
             let mut restored = Records::small();
             for batch in all.chunks(batch_size) {
                 restored.extend(batch);
             }
-            assert!(restored.iter().eq(all.iter().copied()), "batch size {batch_size}");
+            assert!(restored.select(|_| true).eq(all.iter().copied()), "batch size {batch_size}");
             assert_eq!((restored.subjects(), restored.len()), (4, 7));
             assert!(restored.counts().eq(records.counts()));
         }
@@ -519,17 +526,17 @@ mod tests {
         let mut records = Records::small();
         let id = EventId::new(Millis(0), [0; 10]);
         let mut put = |n, purpose, kind| {
-            let record = Record::new(PurposeId(purpose), kind, id, 1, Millis(0));
+            let record = Statement::new(PurposeId(purpose), kind, id, 1, Millis(0));
             records.put(key(n), record);
         };
-        put(1, 7, RecordKind::OptOut);
-        put(2, 7, RecordKind::OptOut);
-        put(2, 7, RecordKind::SignalOptOut);
-        put(2, 7, RecordKind::OptIn);
-        put(1, 8, RecordKind::OptIn);
-        put(2, 8, RecordKind::LinkedOptOut);
-        put(3, 8, RecordKind::LinkedOptOut);
-        put(3, 8, RecordKind::Released);
+        put(1, 7, StatementKind::OptOut);
+        put(2, 7, StatementKind::OptOut);
+        put(2, 7, StatementKind::SignalOptOut);
+        put(2, 7, StatementKind::OptIn);
+        put(1, 8, StatementKind::OptIn);
+        put(2, 8, StatementKind::LinkedOptOut);
+        put(3, 8, StatementKind::LinkedOptOut);
+        put(3, 8, StatementKind::Released);
         let counted: Vec<_> = records.counts().collect();
         let at = |purpose, counts| (NamespaceId(0), PurposeId(purpose), counts);
         assert_eq!(counted, [at(7, [1, 1, 1, 0, 0]), at(8, [1, 1, 0, 1, 0])]);

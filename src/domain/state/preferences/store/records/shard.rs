@@ -5,7 +5,7 @@ use std::iter;
 use super::{Attached, Contribution, Number, SubjectRecords};
 use crate::region::Region;
 use crate::state::preferences::store::link_row::Link;
-use crate::state::preferences::store::record::{ImportRange, Key, Record, Selector};
+use crate::state::preferences::store::record::{ImportRange, Key, Packed, Slot};
 use crate::state::preferences::store::table::CompactMap;
 
 /// Most subjects have a single record, which is stored inline in `first`.
@@ -14,9 +14,9 @@ pub struct Shard {
     pub first: CompactMap<FirstRecord>,
     /// The subjects with exactly two records, such as an opt-in and an inherited opt-out. They are
     /// not in `first`.
-    pub pairs: CompactMap<[Record; 2]>,
+    pub pairs: CompactMap<[Packed; 2]>,
     /// The second and later records of the subjects that have more.
-    pub more: CompactMap<Vec<Record>>,
+    pub more: CompactMap<Vec<Packed>>,
     /// Maps each linked identifier to the next identifier in the person's ring.
     pub links: CompactMap<Link>,
     /// The imports that created each link in an imported list. Excluded from the state hash.
@@ -35,7 +35,7 @@ pub struct Shard {
 
 #[derive(Debug, Clone, Copy)]
 pub struct FirstRecord {
-    pub record: Record,
+    pub record: Packed,
     /// Whether the subject has further records in `Shard::more`.
     pub more: bool,
 }
@@ -44,12 +44,12 @@ impl Shard {
     pub fn get(&self, key: &Key) -> SubjectRecords<'_> {
         match self.first.get(key) {
             Some(first) => self.records(key, first),
-            None => SubjectRecords::of(self.pairs.get(key).map_or(&[], |pair| pair)),
+            None => SubjectRecords::new(self.pairs.get(key).map_or(&[], |pair| pair)),
         }
     }
 
     pub fn subjects(&self) -> impl Iterator<Item = (&Key, SubjectRecords<'_>)> {
-        let pairs = self.pairs.iter().map(|(key, pair)| (key, SubjectRecords::of(pair)));
+        let pairs = self.pairs.iter().map(|(key, pair)| (key, SubjectRecords::new(pair)));
         self.first.iter().map(|(key, first)| (key, self.records(key, first))).chain(pairs)
     }
 
@@ -58,23 +58,19 @@ impl Shard {
         SubjectRecords { first: Some(&first.record), more: more.map_or(&[], Vec::as_slice) }
     }
 
-    pub fn find_mut(&mut self, key: &Key, selector: Selector) -> Option<&mut Record> {
+    pub fn find_mut(&mut self, key: &Key, slot: Slot) -> Option<&mut Packed> {
         let Some(first) = self.first.get_mut(key) else {
-            return self
-                .pairs
-                .get_mut(key)?
-                .iter_mut()
-                .find(|record| record.selector() == selector);
+            return self.pairs.get_mut(key)?.iter_mut().find(|record| record.slot() == slot);
         };
         let more = first.more.then(|| self.more.get_mut(key)).flatten();
         iter::once(&mut first.record)
             .chain(more.into_iter().flatten())
-            .find(|record| record.selector() == selector)
+            .find(|record| record.slot() == slot)
     }
 
-    /// Inserts a record and returns the previous record with the same selector.
-    pub fn put(&mut self, key: Key, record: Record) -> Option<Record> {
-        if let Some(existing) = self.find_mut(&key, record.selector()) {
+    /// Inserts a record and returns the previous record with the same slot.
+    pub fn put(&mut self, key: Key, record: Packed) -> Option<Packed> {
+        if let Some(existing) = self.find_mut(&key, record.slot()) {
             return Some(std::mem::replace(existing, record));
         }
         self.records += 1;
@@ -94,7 +90,7 @@ impl Shard {
     }
 
     /// Appends sorted records that replace no existing record.
-    pub fn extend(&mut self, records: &[(Key, Record)]) {
+    pub fn extend(&mut self, records: &[(Key, Packed)]) {
         let mut firsts = Vec::new();
         let mut pairs = Vec::new();
         let mut rests = Vec::new();
@@ -113,7 +109,7 @@ impl Shard {
                 pairs.push((key, [record, *second]));
                 continue;
             }
-            let rest: Vec<Record> = subject[1..].iter().map(|(_, record)| *record).collect();
+            let rest: Vec<Packed> = subject[1..].iter().map(|(_, record)| *record).collect();
             let more = !rest.is_empty();
             firsts.push((key, FirstRecord { record, more }));
             if more {

@@ -5,29 +5,28 @@ use std::sync::Arc;
 use bytes::Bytes;
 use refrain_proto::persisted::UsageSection;
 
-use super::{CompactMap, Records, Shard, has_extra};
+use super::{CompactMap, Records, Shard};
 use crate::encoding::DecodeError;
 use crate::state::preferences::store::link_row::{LINK_ROW_BYTES, Link};
-use crate::state::preferences::store::record::{
-    Key, REPEAT_BYTES, ROW_BYTES, Record, Selector, from_repeat_row, from_row, repeat_row, row,
-};
+use crate::state::preferences::store::record::{Key, Packed, REPEAT_BYTES, ROW_BYTES, Slot};
 use crate::state::preferences::store::region_row::REGION_ROW_BYTES;
 use crate::state::{State, snapshot::batches};
 
-/// The position of a record in snapshot order: shard, subject, selector.
-pub type RecordPosition = (usize, Key, Selector);
+/// The position of a record in snapshot order: shard, subject, slot.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RecordPosition(usize, Key, Slot);
 
 impl Records {
     pub fn sections(&self) -> impl Iterator<Item = Bytes> + '_ {
-        let rows = self.iter().map(|(key, record)| row(&key, &record));
+        let rows = self.select(|_| true).map(|(key, record)| record.row(&key));
         batches(rows, |_| ROW_BYTES).map(|rows| rows.into_flattened().into())
     }
 
     /// Returns the snapshot sections that store when opt-outs were last repeated and when opt-ins
     /// expire. The iterator is empty if there are no such timestamps.
     pub fn repeat_sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
-        let with_extra = self.select(has_extra);
-        let rows = with_extra.map(|(key, record)| repeat_row(&key, &record));
+        let with_extra = self.select(|record| record.extra() > 0);
+        let rows = with_extra.map(|(key, record)| record.repeat_row(&key));
         batches(rows, |_| REPEAT_BYTES).map(|repeats| UsageSection {
             repeats: repeats.into_flattened().into(),
             ..UsageSection::default()
@@ -36,7 +35,7 @@ impl Records {
 
     pub fn restore_repeats(&mut self, rows: &[u8]) -> Result<(), DecodeError> {
         let (rows, rest) = rows.as_chunks::<REPEAT_BYTES>();
-        let mut repeats = rows.iter().map(from_repeat_row);
+        let mut repeats = rows.iter().map(Packed::from_repeat_row);
         let all_restored = repeats.all(|row| {
             let Some((key, selector, at)) = row else {
                 return false;
@@ -45,12 +44,10 @@ impl Records {
                 return true;
             }
             let existing = self.get(&key).selected(selector).copied();
-            let Some(mut expiring) = existing.filter(|record| record.valid_until().is_some())
-            else {
+            let Some(expiring) = existing.filter(|record| record.valid_until().is_some()) else {
                 return false;
             };
-            expiring.set_extra_time(at);
-            self.put(key, expiring);
+            self.put(key, expiring.with_expiry(Some(at)));
             true
         });
         if all_restored && rest.is_empty() {
@@ -100,8 +97,8 @@ impl Records {
     }
 
     /// Appends sorted records. They must come after all existing records in the order of
-    /// [`Self::iter`].
-    pub(super) fn extend(&mut self, records: &[(Key, Record)]) {
+    /// [`Self::select`].
+    pub(super) fn extend(&mut self, records: &[(Key, Packed)]) {
         let mut rest = records;
         while let Some((key, _)) = rest.first() {
             let shard = self.shard_of(key);
@@ -117,8 +114,8 @@ impl Records {
 }
 
 impl State {
-    /// Restores records from a snapshot. They must be in the order of [`Records::iter`], and `last`
-    /// tracks the position of the previous record.
+    /// Restores records from a snapshot. They must be in snapshot order, and `last` tracks
+    /// the position of the previous record.
     pub(crate) fn restore_records(
         &mut self,
         rows: &[u8],
@@ -130,12 +127,12 @@ impl State {
         }
         let mut read = Vec::with_capacity(rows.len());
         for row in rows {
-            let (key, record) =
-                from_row(row).ok_or(DecodeError::Damaged("a preference record is malformed"))?;
-            let position = Some((self.records.shard_of(&key), key, record.selector()));
+            let (key, record) = Packed::from_row(row)
+                .ok_or(DecodeError::Damaged("a preference record is malformed"))?;
+            let position = Some(RecordPosition(self.records.shard_of(&key), key, record.slot()));
             let known = self.registry.name(record.purpose()).is_some()
                 && self.namespaces.name(key.namespace()).is_some()
-                && record.revision() <= self.revision;
+                && record.unpack().revision() <= self.revision;
             if !known || position <= *last {
                 return Err(DecodeError::Damaged(
                     "a preference record is out of order or has an unknown purpose, namespace or \

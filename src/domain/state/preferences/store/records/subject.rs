@@ -1,36 +1,50 @@
 //! Queries over the records of one subject.
 
-use crate::state::preferences::store::record::{Layer, Record, RecordKind, Selector};
+use crate::state::preferences::store::record::{
+    Layer, Packed, Pointer, Record, Selector, Statement, StatementKind, StoredMark,
+};
 use crate::{ids::Revision, registry::PurposeId};
 
-/// The records of one subject, with at most one per [`Selector`].
+/// The records of one subject, with at most one statement per [`Selector`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SubjectRecords<'a> {
-    pub(super) first: Option<&'a Record>,
-    pub(super) more: &'a [Record],
+    pub(super) first: Option<&'a Packed>,
+    pub(super) more: &'a [Packed],
 }
 
 impl<'a> SubjectRecords<'a> {
-    pub fn of(records: &'a [Record]) -> Self {
+    pub(super) fn new(records: &'a [Packed]) -> Self {
         Self { first: None, more: records }
     }
 
-    /// Returns the active records in arbitrary order.
-    pub fn iter(self) -> impl Iterator<Item = &'a Record> {
-        self.all().filter(|record| record.is_active())
+    pub(super) fn packed(self) -> impl Iterator<Item = &'a Packed> {
+        self.first.into_iter().chain(self.more)
+    }
+
+    /// Returns the active statements in arbitrary order.
+    pub fn iter(self) -> impl Iterator<Item = &'a Statement> {
+        self.packed().filter_map(Packed::active)
     }
 
     pub fn is_empty(self) -> bool {
         self.first.is_none() && self.more.is_empty()
     }
 
-    /// Returns all records, including tombstones.
-    pub fn all(self) -> impl Iterator<Item = &'a Record> {
-        self.first.into_iter().chain(self.more)
+    /// Returns the records of all types.
+    pub fn all(self) -> impl Iterator<Item = Record<'a>> {
+        self.packed().map(Packed::unpack)
+    }
+
+    pub fn pointers(self) -> impl Iterator<Item = &'a Pointer> {
+        self.packed().filter_map(|one| if let Packed::Pointer(to) = one { Some(to) } else { None })
+    }
+
+    pub fn mark(self) -> Option<StoredMark> {
+        self.packed().find_map(|one| if let Packed::Mark(mark) = one { Some(*mark) } else { None })
     }
 
     /// Returns the person's latest statement for exactly this purpose.
-    pub(crate) fn at(self, purpose: PurposeId) -> Option<&'a Record> {
+    pub(crate) fn at(self, purpose: PurposeId) -> Option<&'a Statement> {
         let stated = self
             .of_purpose(purpose)
             .filter(|record| !record.is_signal() && record.layer() <= Layer::Separate);
@@ -38,14 +52,14 @@ impl<'a> SubjectRecords<'a> {
     }
 
     /// Returns the person's last opt-out or unconfirmed opt-in, even if an opt-in has revoked it.
-    pub(crate) fn repeatable(self, purpose: PurposeId) -> Option<&'a Record> {
+    pub(crate) fn repeatable(self, purpose: PurposeId) -> Option<&'a Statement> {
         let separate = Selector { layer: Layer::Separate, ..Selector::stated(purpose) };
         self.at(purpose).filter(|record| !record.opts_in()).or_else(|| self.selected(separate))
     }
 
     /// Returns the active records of exactly this purpose, in all layers.
-    pub(crate) fn of_purpose(self, purpose: PurposeId) -> impl Iterator<Item = &'a Record> {
-        self.all().filter(move |record| record.purpose() == purpose && record.is_active())
+    pub(crate) fn of_purpose(self, purpose: PurposeId) -> impl Iterator<Item = &'a Statement> {
+        self.iter().filter(move |record| record.purpose() == purpose)
     }
 
     /// Returns the opt-outs or signals of exactly this purpose, in all layers.
@@ -53,50 +67,58 @@ impl<'a> SubjectRecords<'a> {
         self,
         purpose: PurposeId,
         is_signal: bool,
-    ) -> impl Iterator<Item = &'a Record> {
+    ) -> impl Iterator<Item = &'a Statement> {
         self.of_purpose(purpose)
             .filter(move |record| record.opts_out() && record.is_signal() == is_signal)
     }
 
-    /// Returns whether a record takes precedence over those in the other layers.
-    pub fn is_visible(self, record: &Record) -> bool {
-        let rank =
-            |one: &Record| (one.kind() != RecordKind::Unconfirmed, one.recency(), one.layer());
-        let hides = |other: &Record| {
+    /// Returns whether an active statement takes precedence over those in the other layers.
+    pub fn is_visible(self, record: &Statement) -> bool {
+        let rank = |one: &Statement| {
+            (one.kind() != StatementKind::Unconfirmed, one.recency(), one.layer())
+        };
+        let hides = |other: &Statement| {
             other.is_signal() == record.is_signal()
                 && other.is_bounce() == record.is_bounce()
                 && rank(other) > rank(record)
         };
-        record.is_active() && !self.of_purpose(record.purpose()).any(hides)
+        !self.of_purpose(record.purpose()).any(hides)
     }
 
     /// Returns the preference, the signal and the bounce that take precedence for each purpose.
-    pub fn visible(self) -> impl Iterator<Item = &'a Record> {
-        self.all().filter(move |record| self.is_visible(record))
+    pub fn visible(self) -> impl Iterator<Item = &'a Statement> {
+        self.iter().filter(move |record| self.is_visible(record))
+    }
+
+    /// Returns the double opt-ins that await confirmation, including the pending ones.
+    pub fn unconfirmed(self) -> impl Iterator<Item = &'a Statement> {
+        self.with_inactive().filter(|record| record.awaits_confirmation())
     }
 
     /// Returns the double opt-ins that are hidden by a denial, and that nothing has followed.
-    pub fn pending(self) -> impl Iterator<Item = &'a Record> {
-        self.all().filter(move |record| {
-            let is_later = |other: &Record| {
+    pub fn pending(self) -> impl Iterator<Item = &'a Statement> {
+        self.unconfirmed().filter(move |record| {
+            let is_later = |other: &Statement| {
                 other.purpose() == record.purpose() && other.revision() > record.revision()
             };
-            record.awaits_confirmation() && !self.is_visible(record) && !self.all().any(is_later)
+            let is_hidden = record.layer() == Layer::Pending || !self.is_visible(record);
+            is_hidden && !self.with_inactive().any(is_later)
         })
     }
 
+    fn with_inactive(self) -> impl Iterator<Item = &'a Statement> {
+        self.packed()
+            .filter_map(|record| if let Packed::Statement(one) = record { Some(one) } else { None })
+    }
+
     /// Returns the signal record for exactly this purpose.
-    pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Record> {
+    pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Statement> {
         self.selected(Selector { is_signal: true, ..Selector::stated(purpose) })
     }
 
     /// Returns the selected record, unless it is a tombstone.
-    pub(crate) fn selected(self, selector: Selector) -> Option<&'a Record> {
-        self.all().find(|record| {
-            record.purpose() == selector.purpose
-                && record.selector() == selector
-                && record.is_active()
-        })
+    pub(crate) fn selected(self, selector: Selector) -> Option<&'a Statement> {
+        self.of_purpose(selector.purpose).find(|record| record.selector() == selector)
     }
 
     /// Returns the revision of the subject's latest event, or 0 if there is none. This is the
