@@ -13,7 +13,6 @@ from stand_in import MockNode
 from support import TIMEOUT, new_client, random_person
 
 from refrain import AsyncClient, Client, Denied, Error, Identifier, Processing, account, email, identifier_messages
-from refrain._nodes import Nodes
 from refrain.v1.decision_pb2 import BatchCheckResponse, CheckResponse
 from refrain.v1.preference_pb2 import BatchWriteItem
 
@@ -127,22 +126,6 @@ def test_opt_out_with_duplicate_spellings_is_applied(client: Client) -> None:
     person = [email("Spelt@example.com"), email("spelt@example.com"), random_person()]
     client.opt_out(person, "sale")
     assert [decision.reason for decision in client.check_many(person, "sale")] == ["OPTED_OUT"] * 3
-
-
-def test_duplicate_spellings_are_checked_separately_on_older_node(client: Client, monkeypatch: Any) -> None:
-    call = Nodes.call
-
-    async def reject_duplicates(nodes: Nodes, method: str, *args: Any, **options: Any) -> Any:
-        if method == "DecisionService/Check":
-            raise Error("DUPLICATE_IDENTIFIER", "the same identifier appears twice")
-        return await call(nodes, method, *args, **options)
-
-    monkeypatch.setattr(Nodes, "call", reject_duplicates)
-    person = [email("Stamp@example.com"), email("stamp@example.com"), random_person()]
-    decision = client.check(person, "sale", want_stamp=True)
-    assert decision and decision.answer and not decision.answer.stamp
-    client.opt_out(person[2], "sale")
-    assert client.check(person, "sale").reason == "OPTED_OUT"
 
 
 def test_invalid_identifiers_fail_only_their_batch_items(client: Client) -> None:

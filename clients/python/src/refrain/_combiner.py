@@ -12,7 +12,7 @@ from contextvars import Context
 from copy import deepcopy
 from time import monotonic
 
-from ._checks import BYTES_MAX, ITEMS_MAX, check, send_batch
+from ._checks import BYTES_MAX, ITEMS_MAX, check, check_batch
 from ._decision import Decision
 from ._error import Error
 from ._nodes import Nodes
@@ -52,7 +52,7 @@ class _Batch:
         decisions: list[Decision] = []
         try:
             if len(calls) > 1:
-                decisions, _ = await send_batch(nodes, list(calls.values()), None, retry=False)
+                decisions, _ = await check_batch(nodes, list(calls.values()), retry=False)
         except Error as error:
             decisions = [Decision(error=error)] * len(calls)
         finally:
