@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::stream;
 use http::uri::PathAndQuery;
 use prost::bytes::Bytes;
-use refrain_proto::{RETURN_AT_COMMIT, RawCodec, Rpc};
-use tonic::{Request, Status, Streaming, client::Grpc, metadata::MetadataValue};
+use refrain_proto::{RawCodec, Rpc};
+use tonic::{Request, Status, Streaming, client::Grpc};
 
 use super::{
     RESPONSE_BYTES_MAX,
@@ -25,10 +25,6 @@ pub(super) enum CallKind {
     Unary,
     /// The result is the first item of a streaming response.
     FirstItem,
-    /// A header precedes the message, and the node responds without waiting for gates.
-    Import {
-        header: Bytes,
-    },
 }
 
 impl EncodedCall {
@@ -63,13 +59,7 @@ impl EncodedCall {
     }
 
     fn request(&self) -> Request<impl futures::Stream<Item = Bytes> + use<>> {
-        let (mut request, mut first) = (Request::new(self.message.clone()), None);
-        if let CallKind::Import { header } = &self.kind {
-            let value = MetadataValue::from_static("true");
-            request.metadata_mut().insert(RETURN_AT_COMMIT, value);
-            first = Some(header.clone());
-        }
-        request.map(|message| stream::iter(first.into_iter().chain(Some(message))))
+        Request::new(stream::iter([self.message.clone()]))
     }
 }
 

@@ -8,17 +8,15 @@ use std::{future::ready, pin::pin, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
 use prost::Message as _;
-use refrain_proto::Payload;
 use refrain_proto::v1::{
     CompleteImport, GetImportRequest, ImportEntriesRequest, ImportEntriesResponse, ImportEntry,
-    ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow,
-    ImportRowResult, ImportRows, import_opt_outs_request::Part,
+    ImportHeader, ImportOptOutsResponse, ImportRefusal, ImportRow, ImportRowResult,
 };
 
 use self::{order::StepOrder, pending::PendingSteps};
 use super::{
     Client,
-    encoded::{CallKind, EncodedCall},
+    encoded::EncodedCall,
     error::{Error, Outcome, SideEffect},
     settings::CallTimeouts,
 };
@@ -141,7 +139,7 @@ impl Client {
     }
 
     /// Like [`Self::import`], for addresses that have bounced. Each row must have one identifier,
-    /// and denies no other. Requires feature level 19.
+    /// and denies no other.
     pub async fn import_bounces(
         &self,
         header: ImportHeader,
@@ -152,8 +150,8 @@ impl Client {
         Box::pin(self.import_steps(Mode::new(1), header, rows, |_, _| {}, on_step)).await
     }
 
-    /// Returns whether [`Self::import_bounces`] is available in a namespace. An empty name means
-    /// the client's namespace.
+    /// Returns whether [`Self::import_bounces`] is available in a namespace, which is true of every
+    /// supported cluster. An empty name means the client's namespace.
     pub async fn accepts_bounces(&self, namespace: &str) -> Result<bool, Error> {
         let mut request =
             GetImportRequest { import_id: self.new_request_id(), namespace: namespace.to_owned() };
@@ -194,8 +192,7 @@ impl Client {
 
     /// Like [`Self::import_pipelined`], but passes the result of each applied row to `on_commit`.
     ///
-    /// Rows that were rejected or already imported have no result, and neither does any row below
-    /// feature level 14.
+    /// Rows that were rejected or already imported have no result.
     pub async fn import_with_results(
         &self,
         header: ImportHeader,
@@ -240,8 +237,7 @@ impl Client {
             return_at_commit: true,
             complete: Some(complete),
         });
-        let response: ImportEntriesResponse = self.send_import(&call, true).await?;
-        Ok(response.is_first_baseline)
+        Ok(self.send_import(&call, true).await?.is_first_baseline)
     }
 
     async fn import_steps(
@@ -276,7 +272,7 @@ impl Client {
                 stream::try_unfold((rows, resumed_at), |(mut rows, first_row)| async move {
                     let batch = Batch::read(&mut rows, first_row).await?;
                     let next = (rows, batch.next_row());
-                    Ok((!batch.rows.is_empty()).then_some((batch, next)))
+                    Ok((!batch.entries.is_empty()).then_some((batch, next)))
                 });
             let steps =
                 steps.map(|batch| async { self.send_step(&header, mode, &order, batch?).await });
@@ -308,25 +304,13 @@ impl Client {
         CallTimeouts { call: deadline, attempt: STEP_ATTEMPT_TIMEOUT.min(deadline) }
     }
 
-    /// Sends the result of [`encode_step`], once or until the deadline.
-    async fn exchange_step(
+    /// Sends an `ImportEntries` call, once or until the deadline.
+    async fn send_import(
         &self,
         call: &EncodedCall,
         retries: bool,
-    ) -> Result<ImportOptOutsResponse, Error> {
-        if matches!(call.kind, CallKind::Import { .. }) {
-            return self.send_import(call, retries).await;
-        }
-        let response: ImportEntriesResponse = self.send_import(call, retries).await?;
-        Ok(response.report.unwrap_or_default())
-    }
-
-    async fn send_import<R: Payload + Default>(
-        &self,
-        call: &EncodedCall,
-        retries: bool,
-    ) -> Result<R, Error> {
-        let (timeouts, mut response) = (self.import_timeouts(), R::default());
+    ) -> Result<ImportEntriesResponse, Error> {
+        let (timeouts, mut response) = (self.import_timeouts(), ImportEntriesResponse::default());
         if retries {
             self.send(timeouts, SideEffect::Write, call, &mut response).await?;
         } else {
@@ -344,9 +328,16 @@ impl Client {
         batch: Batch,
     ) -> Result<(ImportStep, Vec<TaggedResult>, ImportOptOutsResponse), Error> {
         let (first_row, next_row) = (batch.first_row, batch.next_row());
-        let call = encode_step(header, mode, first_row, batch.rows, &batch.bounces);
-        let (once, in_turn) = (self.exchange_step(&call, false), self.exchange_step(&call, true));
-        let mut response = order.send(first_row, Box::pin(once), Box::pin(in_turn)).await?;
+        let call = EncodedCall::new(&ImportEntriesRequest {
+            header: Some(header.clone()),
+            first_row,
+            entries: batch.entries,
+            return_at_commit: true,
+            complete: mode.is_complete.then(CompleteImport::default),
+        });
+        let (once, in_turn) = (self.send_import(&call, false), self.send_import(&call, true));
+        let response = order.send(first_row, Box::pin(once), Box::pin(in_turn)).await?;
+        let mut response = response.report.unwrap_or_default();
         self.warn_once(&response.warnings);
         check_reached(response.next_row, next_row)?;
         let tag = |row: u64| {
@@ -391,29 +382,6 @@ impl Import {
     }
 }
 
-/// Uses `ImportEntries` only for a bounce or a complete import, because older nodes lack that call.
-fn encode_step(
-    header: &ImportHeader,
-    mode: Mode,
-    first_row: u64,
-    rows: Vec<ImportRow>,
-    bounces: &[bool],
-) -> EncodedCall {
-    if mode.is_complete || bounces.contains(&true) {
-        let entries = rows.into_iter().zip(bounces);
-        return EncodedCall::new(&ImportEntriesRequest {
-            header: Some(header.clone()),
-            first_row,
-            entries: entries.map(|(row, is_bounce)| ImportEntry::new(row, *is_bounce)).collect(),
-            return_at_commit: true,
-            complete: mode.is_complete.then(CompleteImport::default),
-        });
-    }
-    let [first, rows] = [Part::Header(header.clone()), Part::Rows(ImportRows { first_row, rows })]
-        .map(|part| ImportOptOutsRequest { part: Some(part) });
-    EncodedCall { kind: CallKind::Import { header: first.to_bytes() }, ..EncodedCall::new(&rows) }
-}
-
 fn opt_out(row: TaggedRow) -> (TaggedRow, bool) {
     (row, false)
 }
@@ -435,15 +403,14 @@ fn check_reached(position: u64, sent: u64) -> Result<(), Error> {
 #[derive(Default)]
 struct Batch {
     first_row: u64,
-    rows: Vec<ImportRow>,
-    bounces: Vec<bool>,
+    entries: Vec<ImportEntry>,
     tags: Vec<u64>,
     bytes: usize,
 }
 
 impl Batch {
     fn next_row(&self) -> u64 {
-        self.first_row + self.rows.len() as u64
+        self.first_row + self.entries.len() as u64
     }
 
     /// Reads the rows of the next step. The batch is empty at the end of the stream.
@@ -452,7 +419,7 @@ impl Batch {
         first_row: u64,
     ) -> Result<Self, Error> {
         let mut batch = Self { first_row, ..Self::default() };
-        while batch.rows.len() < STEP_ROWS
+        while batch.entries.len() < STEP_ROWS
             && batch.bytes < STEP_BYTES
             && let Some((next, is_bounce)) = rows.next().await
         {
@@ -463,8 +430,7 @@ impl Batch {
                     next.tag
                 )));
             }
-            batch.rows.push(next.row);
-            batch.bounces.push(is_bounce);
+            batch.entries.push(ImportEntry::new(next.row, is_bounce));
             batch.tags.push(next.tag);
             batch.bytes += bytes;
         }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use prost_types::Timestamp;
 use refrain::proto::v1::{
-    Event, EventKind, EventToken, Identifier, ImportRefusal, ImportRow, Member, Override, Purpose,
-    ServiceSeen, Signal, identifier::Form,
+    Event, EventKind, EventToken, Identifier, ImportRefusal, ImportRow, ImportRowResult, Member,
+    Override, Purpose, ServiceSeen, Signal, identifier::Form,
 };
 use refrain::stamp::PublicKey;
 use tonic::{Code, Request, Status};
@@ -152,6 +152,8 @@ impl Model {
                     event.expressed_at = row.expressed_at;
                 }
                 response.changed += 1;
+                let result = ImportRowResult { row: number, changed: true, ..Default::default() };
+                response.results.push(result);
             }
         }
         let next = next.max(first_row + rows.len() as u64);

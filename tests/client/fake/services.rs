@@ -211,55 +211,41 @@ impl PreferenceService for Api {
         .await
     }
 
-    async fn import_opt_outs(
+    async fn import_entries(
         &self,
-        request: Request<Streaming<ImportOptOutsRequest>>,
-    ) -> Reply<ImportOptOutsResponse> {
-        let mut parts = request.into_inner();
-        let mut rows = Vec::new();
-        let mut header = ImportHeader::default();
-        while let Some(part) = parts.message().await? {
-            match part.part {
-                Some(import_opt_outs_request::Part::Header(received)) => header = received,
-                Some(import_opt_outs_request::Part::Rows(chunk)) => rows.push(chunk),
-                None => {}
-            }
-        }
+        request: Request<ImportEntriesRequest>,
+    ) -> Reply<ImportEntriesResponse> {
+        let ImportEntriesRequest { header, first_row, entries, .. } = request.into_inner();
+        let import_id = header.unwrap().import_id;
+        let rows = entries.into_iter().map(|entry| match entry.kind.unwrap() {
+            import_entry::Kind::OptOut(row) | import_entry::Kind::Bounce(row) => row,
+        });
+        let rows: Vec<_> = rows.collect();
+        assert!(rows.len() <= 1_000);
         // A step that arrives early does not consume a queued fault, so that the faults apply to
         // the steps in order.
-        if let Some(first) = rows.first() {
+        {
             let mut model = self.0.model.lock().unwrap();
-            let next_row = model.imports.get(&header.import_id).copied();
-            if first.first_row > next_row.unwrap_or_default()
-                || Some(first.first_row) == model.import_stalls_at
+            let next_row = model.imports.get(&import_id).copied();
+            if first_row > next_row.unwrap_or_default() || Some(first_row) == model.import_stalls_at
             {
                 model.import_gaps += 1;
                 return Err(error_status(Code::InvalidArgument, "IMPORT_GAP", "unknown"));
             }
         }
         self.response(|model| {
-            let mut response = ImportOptOutsResponse {
+            let mut report = ImportOptOutsResponse {
                 gates_pending: model.gates_pending_until.is_some(),
                 ..Default::default()
             };
-            for rows in &rows {
-                assert!(rows.rows.len() <= 1_000);
-                model.import(&header.import_id, rows.first_row, &rows.rows, &mut response)?;
-            }
-            Ok(response)
+            model.import(&import_id, first_row, &rows, &mut report)?;
+            Ok(ImportEntriesResponse { report: Some(report), is_first_baseline: false })
         })
         .await
     }
 
     async fn batch_write(&self, _: Request<BatchWriteRequest>) -> Reply<BatchWriteResponse> {
         Err(Status::unimplemented("the fake stands for an older node"))
-    }
-
-    async fn import_entries(
-        &self,
-        _: Request<ImportEntriesRequest>,
-    ) -> Reply<ImportEntriesResponse> {
-        Err(Status::unimplemented("the fake has no bounces"))
     }
 
     async fn get_import(&self, request: Request<GetImportRequest>) -> Reply<GetImportResponse> {
@@ -431,6 +417,7 @@ impl PreferenceService for Api {
     }
 
     not_implemented! {
+        import_opt_outs(Streaming<ImportOptOutsRequest>) -> ImportOptOutsResponse;
         explain(ExplainRequest) -> ExplainResponse;
         get_tokens(GetTokensRequest) -> GetTokensResponse;
         read_evidence(ReadEvidenceRequest) -> ReadEvidenceResponse;
