@@ -8,6 +8,7 @@ mod batch_writer;
 pub mod bench;
 pub mod gate;
 pub mod import;
+mod level;
 mod mapping;
 pub mod migrate;
 mod rate_limit;

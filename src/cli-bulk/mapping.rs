@@ -50,6 +50,7 @@ impl MappingArgs {
             mapping.purposes = vec![purpose.clone()];
         }
         let mut mapping = require_one_purpose(mapping)?;
+        crate::level::require_level_19(&session.client).await?;
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;
             mapping.region = country.require_response()?.announce(&session.output);

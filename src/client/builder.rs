@@ -2,7 +2,10 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
     time::Duration,
 };
 
@@ -281,6 +284,7 @@ impl ClientBuilder {
             endpoints,
             settings,
             latest_write_ms: AtomicU64::new(0),
+            has_level_19: AtomicBool::new(false),
             combiner: self.combine_checks.then(Combiner::new),
             permits: super::permit::Permits::default(),
             seen_warnings: SeenWarnings::new(),

@@ -39,6 +39,7 @@ mod headers;
 pub mod identifier;
 mod import;
 mod journal;
+mod level;
 mod limits;
 mod monitor;
 mod overrides;
@@ -54,7 +55,7 @@ mod watch;
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use prost_types::Timestamp;
@@ -90,6 +91,8 @@ struct Inner {
     settings: Settings,
     /// The latest write timestamp reported by the cluster, in milliseconds since the Unix epoch.
     latest_write_ms: AtomicU64,
+    /// Whether [`Client::require_level_19`] has verified the cluster.
+    has_level_19: AtomicBool,
     combiner: Option<combine::Combiner>,
     permits: permit::Permits,
     seen_warnings: SeenWarnings,

@@ -85,8 +85,8 @@ pub use monitor::{
 };
 pub use names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
 pub use normalize::{
-    has_national_pattern, is_plain_address, is_uuid, is_valid_phone, load_numbering_plans,
-    national_suffix, normalize, region_for_calling_code, spellings,
+    has_national_pattern, is_plain_address, is_valid_phone, load_numbering_plans, national_suffix,
+    normalize, region_for_calling_code, spellings,
 };
 pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use person_erasure::{ErasePerson, Erasure, EventCounts, Removal, RestateOptOuts, Tally};

@@ -126,6 +126,11 @@ impl Import {
         // Process cancellations last, because they may refer to a list in the same download.
         let (lists, removed): (Vec<_>, Vec<_>) = pending.partition(|file| file.name.list.is_some());
         let mut files = Vec::new();
+        if lists.len() + removed.len() > 0
+            && let Err(error) = client.require_level_19("").await
+        {
+            return Ok(Imported { files, result: Err(error.into()) });
+        }
         for file in lists {
             let Some(list) = file.name.list else { continue };
             let rejections = Rejections::new(&file, on_rejected);

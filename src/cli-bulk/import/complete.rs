@@ -10,8 +10,8 @@ use refrain_proto::v1::CompleteImport;
 use super::{ImportArgs, report::RowReport, rows::ImportOutcome, undo};
 
 impl ImportArgs {
-    /// Rejects `--complete` if the list has no name or the cluster does not support it.
-    pub(super) async fn check_complete(&self, session: &Session) -> Result<(), CommandError> {
+    /// Rejects `--complete` if the list has no name.
+    pub(super) fn check_complete(&self) -> Result<(), CommandError> {
         if !self.complete {
             return Ok(());
         }
@@ -19,11 +19,6 @@ impl ImportArgs {
         if list.is_empty() || list == ListName::unnamed().to_string() {
             return Err(CommandError::usage("--complete requires a named list")
                 .advise("pass --list with the same name for every export"));
-        }
-        // Bounces and complete imports were introduced at the same feature level.
-        if !self.dry_run && !session.client.accepts_bounces("").await? {
-            return Err(CommandError::usage("--complete requires feature level 19")
-                .advise("nothing was imported; run `refrain cluster upgrade`, or omit the flag"));
         }
         Ok(())
     }

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     batch_writer::{BatchWriter, CONCURRENT_ROWS},
+    level,
     mapping::read_file,
 };
 
@@ -67,6 +68,9 @@ impl LinkFileArgs {
         // The reader requires a purpose, which is never sent.
         (mapping.all_rows, mapping.purposes) = (true, vec!["link".to_owned()]);
         let (input, _) = open_list(path, "linking").map_err(CommandError::file("read", path))?;
+        if !self.dry_run {
+            level::require_level_19(&session.client).await?;
+        }
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;
             mapping.region = country.require_response()?.announce(output);

@@ -39,7 +39,10 @@ use self::{
     summary::ImportTotals,
     undo::UndoArgs,
 };
-use crate::mapping::{MappingArgs, OptOutArgs, RowArgs, set_purposes};
+use crate::{
+    level,
+    mapping::{MappingArgs, OptOutArgs, RowArgs, set_purposes},
+};
 
 const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file. An import never \
     records an opt-in. If a row has an unsubscribe time and the person opted in after that time, \
@@ -96,7 +99,7 @@ pub struct ImportArgs {
     ///
     /// An undated row that was absent from the list's previous complete import is a new opt-out,
     /// and revokes an earlier opt-in. Only an import that finishes without rejected rows or open
-    /// questions becomes the baseline for the next one. Requires feature level 19.
+    /// questions becomes the baseline for the next one.
     #[arg(long)]
     complete: bool,
 
@@ -170,10 +173,13 @@ impl ImportArgs {
         let output = &session.output;
         let mut mapping = self.mapping()?;
         self.mapping.check_outputs(self.file(), self.report.as_deref().as_slice())?;
-        let mut report = RowReport::create(self.report.as_deref())?;
         let (input, bar) =
             open_list(self.file(), "importing").map_err(|error| self.read_failure(&error))?;
-        self.check_complete(session).await?;
+        self.check_complete()?;
+        if !self.dry_run {
+            level::require_level_19(&session.client).await?;
+        }
+        let mut report = RowReport::create(self.report.as_deref())?;
         let resume_header = bar.length().map(|_| self.resume_header(&mapping, session));
         let mut resume_header =
             resume_header.transpose().map_err(|error| self.read_failure(&error))?;

@@ -34,6 +34,7 @@ use self::{
 };
 use crate::{
     batch_writer::CONCURRENT_ROWS,
+    level,
     mapping::{MappingArgs, RowArgs, require_one_purpose, set_purposes},
 };
 
@@ -110,6 +111,7 @@ impl ExportArgs {
     ) -> Result<(Input, Job<'_>), CommandError> {
         let opened = open_list(&self.file, "reading");
         let (input, bar) = opened.map_err(CommandError::file("read", &self.file))?;
+        level::require_level_19(&session.client).await?;
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;
             mapping.region = country.require_response()?.announce(&session.output);

@@ -57,6 +57,9 @@ impl WatchArgs {
             service: self.caller.service,
             ..Default::default()
         };
+        if self.no_follow {
+            session.client.require_level_19("").await?;
+        }
         let output = &session.output;
         let mut feed = session.client.watch(request);
         let mut events = 0;
@@ -82,11 +85,6 @@ impl WatchArgs {
                         ));
                     }
                     continue;
-                }
-                Seen::Standing(row) if self.no_follow && row.received_at.is_none() => {
-                    return Err(CommandError::rejected(
-                        "the node does not report ended consents; upgrade it before you export",
-                    ));
                 }
                 // A restarted snapshot would follow rows that may be outdated.
                 Seen::Interrupted { why, .. } if self.no_follow => {

@@ -7,11 +7,10 @@ use refrain_cli_client::{
     Bold, CommandError, CommandResult, Plain, ProposeArgs, RequestArgs, Session, group_digits,
     json, non_empty_or,
 };
-use refrain_doctor::TypeReport;
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    ConfigureNamespaceRequest, ListNamespacesResponse, NamespaceChange, NamespaceSettings,
-    RemoveNamespaceRequest, pending_change::Change,
+    ConfigureNamespaceRequest, NamespaceChange, NamespaceSettings, RemoveNamespaceRequest,
+    pending_change::Change,
 };
 
 use super::identifier_types;
@@ -166,7 +165,6 @@ async fn list(session: &Session) -> CommandResult {
             }),
         ],
     );
-    note_unshared_types(&response, None, session);
     session.output.show(table, json)
 }
 
@@ -177,7 +175,6 @@ pub fn unshared_links(
 ) -> Vec<String> {
     let mut children = match counted {
         Ok(response) => response.children,
-        Err(error) if error.code() == tonic::Code::Unimplemented => Vec::new(),
         Err(error) => return vec![format!("cannot count unshared links: {}", error.message())],
     };
     children.retain(|child| only.is_none_or(|only| only == child.namespace));
@@ -194,49 +191,8 @@ pub fn unshared_links(
     warnings.collect()
 }
 
-/// Below feature level 17, warns about identifier types that a child links but its parent does not.
-/// `only` limits the warnings to those that involve one namespace.
-fn note_unshared_types(listed: &ListNamespacesResponse, only: Option<&str>, session: &Session) {
-    if listed.shares_links {
-        return;
-    }
-    let entries = || listed.namespaces.iter().zip(&listed.settings);
-    for (child, settings) in entries().filter(|(_, settings)| !settings.parent.is_empty()) {
-        let parent = entries().find(|(name, _)| **name == settings.parent);
-        let Some((parent, in_parent)) = parent else {
-            continue;
-        };
-        let types = settings.linked_types.iter();
-        let unshared = types.filter(|name| !in_parent.linked_types.contains(name));
-        for name in unshared.filter(|_| only.is_none_or(|only| only == child || only == parent)) {
-            session.output.note(format_args!(
-                "warning: {child} links `{name}` but its parent {parent} does not, so an \
-                 unsubscribe link for {parent} does not cover `{name}` identifiers; add the type \
-                 to {parent} with --linked-types"
-            ));
-        }
-    }
-}
-
-/// Returns whether there are declared types or aliases, which older nodes ignore.
-fn has_type_settings(settings: &NamespaceSettings) -> bool {
-    TypeReport::declares_types(settings) || settings.type_aliases.iter().any(|one| one != "none")
-}
-
 const RESEND_LINKS: &str = "note: existing people inherit opt-outs under this setting only after \
     their next write, or after `refrain identifiers link --file`";
-
-/// Fails if the node does not report the settings of feature level 19, which an older one ignores.
-async fn require_level_19(session: &Session) -> Result<(), CommandError> {
-    // Only a principal with access to all namespaces can list them.
-    let listed = session.client.namespaces().await.unwrap_or_default();
-    if listed.settings.iter().all(|settings| settings.devices_inherit.is_some()) {
-        return Ok(());
-    }
-    let message = "--family-purposes and --devices-inherit require feature level 19";
-    Err(CommandError::rejected(message)
-        .advise("upgrade all nodes, and run `refrain cluster upgrade`"))
-}
 
 /// Waits briefly until earlier opt-outs have spread in a family, and returns whether they have.
 async fn await_spreading(session: &Session) -> bool {
@@ -270,6 +226,7 @@ impl ConfigureArgs {
                  --phone-country, --family-purposes or --devices-inherit";
             return Err(CommandError::usage(message));
         }
+        session.client.require_level_19(&namespace).await?;
         if let Some(text) = identifier_types::omitted(&session.client, &namespace, &settings).await
         {
             session.output.note(format_args!("warning: {text}"));
@@ -279,10 +236,6 @@ impl ConfigureArgs {
             || !settings.phone_country.is_empty()
             || settings.devices_inherit == Some(true);
         let sets_family = !settings.family_purposes.is_empty();
-        if sets_family || settings.devices_inherit.is_some() {
-            require_level_19(session).await?;
-        }
-        let sets_types = has_type_settings(&settings);
         let sets_aliases = settings.type_aliases.iter().any(|one| one != "none");
         let settings = Some(settings);
         if self.change.propose {
@@ -305,20 +258,6 @@ impl ConfigureArgs {
             );
             for text in unshared_links(Some(&self.name), session.client.unshared_links().await) {
                 session.output.note(format_args!("warning: {text}"));
-            }
-        }
-        // Only a principal with access to all namespaces can compare their settings.
-        if let Ok(listed) = session.client.namespaces().await {
-            note_unshared_types(&listed, Some(&self.name), session);
-            let mut entries = listed.namespaces.iter().zip(&listed.settings);
-            if sets_types
-                && entries.any(|(name, now)| *name == self.name && !has_type_settings(now))
-            {
-                let message = "the node ignored --identifier-types and --type-aliases, and applied \
-                     only the other settings";
-                return Err(
-                    CommandError::rejected(message).advise("upgrade the cluster and try again")
-                );
             }
         }
         if sets_aliases && response.changed {

@@ -101,6 +101,7 @@ impl<'a, T: Target> Mirror<'a, T> {
 
     async fn start(settings: &'a Settings<'a>, target: &'a mut T) -> Result<Stop> {
         let (client, request) = (settings.client, &settings.request);
+        client.require_level_19(&request.namespace).await?;
         let start = client.check_audience(request.clone()).await?;
         let mut namespaces = vec![request.namespace.clone(), start.parent_namespace];
         namespaces.retain(|namespace| !namespace.is_empty());
@@ -272,15 +273,13 @@ impl<'a, T: Target> Mirror<'a, T> {
     }
 
     async fn check_batch(&self, batch: &[MemberId]) -> Result<CheckAudienceResponse> {
-        let keys = || batch.iter().map(|id| self.index.parts(*id));
-        let identifiers = keys().map(|(kind, value)| identifier::value(kind, value));
+        let keys = batch.iter().map(|id| self.index.parts(*id));
+        let identifiers = keys.map(|(kind, value)| identifier::value(kind, value));
         let response = self.settings.client.check_audience(CheckAudienceRequest {
             identifiers: identifiers.collect(),
             ..self.settings.request.clone()
         });
-        let response = response.await?;
-        warnings::require_all_spellings(keys(), &response)?;
-        Ok(response)
+        Ok(response.await?)
     }
 
     /// Records an error after which the index remains valid.

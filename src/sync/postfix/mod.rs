@@ -181,6 +181,8 @@ impl<'a> PolicyService<'a> {
             ..self.request(purpose)
         };
         let ask = async {
+            let level = self.client.require_level_19(&self.config.namespace).await;
+            level.map_err(|error| Denied { cause: Cause::Unanswered(error) })?;
             match self.gate.get() {
                 Some(gate) => gate.ask(check).await,
                 None => self.client.check(check).await,
@@ -290,6 +292,7 @@ impl<'a> PolicyService<'a> {
         if let Some(problem) = problem {
             return Err(problem);
         }
+        self.client.require_level_19(&self.config.namespace).await?;
         self.status.verified(started_at);
         if self.config.gate && self.gate.get().is_none() {
             let options = GateOptions {

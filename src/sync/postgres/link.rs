@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use futures::{StreamExt as _, stream};
 use refrain_base::limits::MAX_BATCH_ITEMS;
 use refrain_client::identifier;
@@ -85,10 +85,6 @@ impl Links<'_> {
         for (keys, original) in rows.iter().zip(people) {
             let mut members: Vec<(_, AudienceDecision)> = keys.iter().zip(&mut results).collect();
             members.retain(|(_, result)| !result.tokens.is_empty());
-            ensure!(
-                members.iter().all(|(_, result)| !result.person.is_empty()),
-                "the cluster is older than the connector; upgrade it"
-            );
             let is_urgent = members.iter().any(|(_, one)| is_opt_out(one.reason()));
             // One identifier of each person is enough to join them.
             members.sort_by(|(_, one), (_, other)| one.person.cmp(&other.person));

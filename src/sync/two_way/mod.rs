@@ -294,18 +294,11 @@ impl<'a> Connector<'a> {
             explain: self.writes() || self.preview.is_some(),
             ..self.config.request()
         };
+        self.client.require_level_19(&request.namespace).await?;
         let copy = self.preview.as_ref().map(|_| request.clone());
         let mut response = self.client.check_audience(request).await?;
         if let Some(request) = copy {
             self.apply_assumed(&request, &mut response.results).await?;
-        }
-        let is_unexplained =
-            |one: &AudienceDecision| !one.tokens.is_empty() && one.person.is_empty();
-        if self.writes() && !addresses.is_empty() {
-            let message = "node is older than the connector, so dry runs omit the effects of \
-                           imports, and unmapped scopes cause writes; upgrade the cluster";
-            let count = usize::from(response.results.iter().any(is_unexplained));
-            self.status.set_skipped("old_cluster", count, message);
         }
         let mut state = self.state.borrow_mut();
         // A restored cluster may lack opt-outs that were appended before.

@@ -35,7 +35,7 @@ use crate::{
 #[derive(Clone, Copy)]
 pub struct Needed {
     pub slot: Digest,
-    /// The revision of the opt-out, or 0 if the cluster does not report it.
+    /// The revision of the opt-out.
     pub since: u64,
     is_direct: bool,
 }

@@ -5,6 +5,7 @@ mod contexts;
 mod drop;
 mod failures;
 mod imports;
+mod level;
 mod probe;
 mod scrub;
 mod stamps;

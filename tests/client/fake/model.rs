@@ -58,6 +58,10 @@ pub struct Model {
     /// Removes the first result from each batch response.
     pub omits_first_result: bool,
     pub revision_offset: i64,
+    /// Whether the cluster responds as one below feature level 19.
+    pub is_outdated: bool,
+    /// Whether `GetTokens` is denied, as for a principal without the `check` permission.
+    pub denies_tokens: bool,
 }
 
 impl Model {

@@ -266,7 +266,7 @@ impl PreferenceService for Api {
                     return pending().await;
                 }
                 return error.map_or(
-                    Ok(Response::new(GetImportResponse { next_row, accepts_bounces: false })),
+                    Ok(Response::new(GetImportResponse { next_row, accepts_bounces: true })),
                     Err,
                 );
             }
@@ -274,9 +274,22 @@ impl PreferenceService for Api {
         }
         self.response(|model| {
             let next_row = model.imports.get(&id).copied().unwrap_or_default();
-            Ok(GetImportResponse { next_row, accepts_bounces: false })
+            Ok(GetImportResponse { next_row, accepts_bounces: !model.is_outdated })
         })
         .await
+    }
+
+    async fn get_tokens(&self, _: Request<GetTokensRequest>) -> Reply<GetTokensResponse> {
+        self.response_without_fault(|model| {
+            if model.denies_tokens {
+                let reason = "PERMISSION_DENIED";
+                return Err(error_status(Code::PermissionDenied, reason, "not_applied"));
+            }
+            let spelling = if model.is_outdated { String::new() } else { format!(".E{:032}", 2) };
+            let token =
+                refrain::client::identifier::token("account", format!("1:{:032}{spelling}", 1));
+            Ok(GetTokensResponse { tokens: vec![token] })
+        })
     }
 
     async fn get_preferences(
@@ -419,7 +432,6 @@ impl PreferenceService for Api {
     not_implemented! {
         import_opt_outs(Streaming<ImportOptOutsRequest>) -> ImportOptOutsResponse;
         explain(ExplainRequest) -> ExplainResponse;
-        get_tokens(GetTokensRequest) -> GetTokensResponse;
         read_evidence(ReadEvidenceRequest) -> ReadEvidenceResponse;
         list_imports(ListImportsRequest) -> ListImportsResponse;
         create_page_link(CreatePageLinkRequest) -> CreatePageLinkResponse;
