@@ -148,9 +148,10 @@ impl EvidenceKeyWriter {
                 };
                 let page = match client.export_evidence_keys(request).await {
                     Ok(page) => page,
-                    Err(error) => {
-                        return rejection_advice(&error).map(Err).ok_or_else(|| error.into());
+                    Err(error) if error.code() == Code::PermissionDenied => {
+                        return Ok(Err("grant the `evidence` permission in addition to `backup`"));
                     }
+                    Err(error) => return Err(error.into()),
                 };
                 self.recorded_at = page.recorded_at;
                 let object = ObjectInfo {
@@ -173,19 +174,5 @@ impl EvidenceKeyWriter {
         }
         archive.sweep(KEYS, &keep).await?;
         Ok(Ok(unavailable))
-    }
-}
-
-/// Returns a message for the operator if `error` is a permanent rejection of the export. Returns
-/// `None` for any other error.
-fn rejection_advice(error: &refrain_client::Error) -> Option<&'static str> {
-    match (error.code(), error.reason()) {
-        (Code::PermissionDenied, _) => {
-            Some("grant the `evidence` permission in addition to `backup`")
-        }
-        (Code::Unimplemented, _) | (_, "FEATURE_LEVEL_NEEDED") => {
-            Some("upgrade every node and run `refrain cluster upgrade`")
-        }
-        _ => None,
     }
 }

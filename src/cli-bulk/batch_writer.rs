@@ -14,15 +14,11 @@ use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
 };
-use tonic::Code;
 
 use crate::rate_limit::{RATE_LIMIT_TIMEOUT, wait_for_retry};
 
 /// Maximum number of batches in flight. More would delay the checks of other callers.
 const MAX_BATCHES: usize = 3;
-
-/// Maximum number of concurrent calls for one batch, if the node is too old to accept it.
-const MAX_SINGLE_CALLS: usize = 32;
 
 /// The number of concurrent rows that keeps the batches full.
 pub const CONCURRENT_ROWS: usize = (MAX_BATCHES + 2) * MAX_BATCH_WRITES;
@@ -104,7 +100,7 @@ impl BatchWriter {
 async fn send(client: Client, batch: Vec<Waiting>, size: Arc<Mutex<BatchSize>>) {
     let (items, senders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
     let started_at = Instant::now();
-    let results = match client.batch_write(items.clone()).await {
+    let results = match client.batch_write(items).await {
         Ok(results) => {
             // A batch that wrote nothing did not wait for the log.
             if results.iter().any(Result::is_ok) {
@@ -112,12 +108,7 @@ async fn send(client: Client, batch: Vec<Waiting>, size: Arc<Mutex<BatchSize>>) 
             }
             results
         }
-        Err(error) if error.code() == Code::Unimplemented => {
-            ignore_poison(size.lock()).items = MAX_BATCH_WRITES;
-            let writes: Vec<_> = items.into_iter().map(|item| client.write_item(item)).collect();
-            stream::iter(writes).buffered(MAX_SINGLE_CALLS).collect().await
-        }
-        Err(error) => vec![Err(error); items.len()],
+        Err(error) => vec![Err(error); senders.len()],
     };
     for (sender, result) in senders.into_iter().zip(results) {
         // The command may have stopped.

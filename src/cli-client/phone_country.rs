@@ -2,7 +2,6 @@
 
 use refrain_client::{Client, Error};
 use refrain_domain::Region;
-use tonic::Code;
 
 use super::{Output, Session};
 
@@ -14,17 +13,7 @@ impl PhoneCountry {
     pub async fn read(client: &Client, session: &Session) -> Self {
         let namespace = session.flags.namespace.as_deref().filter(|name| !name.is_empty());
         let namespace = namespace.unwrap_or("default");
-        let country = match client.phone_country(namespace).await {
-            // Older servers reveal the country only to callers that may list all namespaces.
-            Err(error) if error.code() == Code::Unimplemented => {
-                client.namespaces().await.map(|response| {
-                    let mut entries = response.namespaces.iter().zip(response.settings);
-                    let (_, settings) = entries.find(|(name, _)| *name == namespace)?;
-                    Some(settings.phone_country)
-                })
-            }
-            country => country,
-        };
+        let country = client.phone_country(namespace).await;
         Self(country.map(|country| Region::parse(&country?).ok()))
     }
 

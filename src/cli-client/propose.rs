@@ -4,7 +4,7 @@ use clap::Args;
 use refrain_formats::labels;
 use refrain_proto::v1::{PendingChange, ProposeChangeRequest, pending_change::Change};
 
-use super::{CommandError, CommandResult, RequestArgs, Session, json};
+use super::{CommandResult, RequestArgs, Session, json};
 
 /// Flags for changes that may require approval by a second principal.
 #[derive(Debug, Args)]
@@ -29,13 +29,7 @@ impl ProposeArgs {
             reason: self.reason.unwrap_or_default(),
             change: Some(PendingChange { change: Some(change.clone()) }),
         };
-        let response = match session.client.propose_change(request).await {
-            Err(error) if error.reason() == "CHANGE_REQUIRED" => {
-                return Err(CommandError::rejected("the node does not support this change")
-                    .advise("upgrade the cluster and try again"));
-            }
-            response => response?,
-        };
+        let response = session.client.propose_change(request).await?;
         let mut lines = labels::change_effect(&change, response.unlink_effect.as_ref());
         lines.push(format!(
             "proposed; another principal must approve the change:\n  refrain changes approve {}",

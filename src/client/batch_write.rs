@@ -85,7 +85,7 @@ impl Client {
         Ok(join_all(results).await)
     }
 
-    /// Sends one item of [`Client::batch_write`] as its own call, which older nodes also accept.
+    /// Sends one item of [`Client::batch_write`] as its own call.
     pub async fn write_item(&self, item: v1::BatchWriteItem) -> Result<Written, Error> {
         let v1::BatchWriteItem { request_id, change, link } = item;
         match (change, link) {

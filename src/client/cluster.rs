@@ -47,9 +47,8 @@ impl Client {
             let mut update = progress.next(&request).await?;
             let mut deadline = Instant::now() + import_deadline;
             loop {
-                // Every reconnect repeats the other stages. Older servers keep reporting the
-                // maximum lag while the node is unreachable.
-                let progressed = update.stage == "catching_up" && update.lag != u64::MAX;
+                // Every reconnect repeats the other stages.
+                let progressed = update.stage == "catching_up";
                 let (done, received_at) = (update.done, Instant::now());
                 yield update;
                 if done {

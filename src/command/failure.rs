@@ -253,8 +253,8 @@ impl From<Error> for CommandError {
     }
 }
 
-/// Returns the name that the server did not find. Older nodes and batch items provide it only in
-/// the first pair of backticks in the message.
+/// Returns the name that the server did not find. Batch items provide it only in the first pair
+/// of backticks in the message.
 fn unknown_name<'a>(metadata: &'a HashMap<String, String>, message: &'a str) -> Option<&'a str> {
     let name = metadata.get("unknown_name").map(String::as_str);
     name.or_else(|| message.split('`').nth(1))
@@ -262,13 +262,10 @@ fn unknown_name<'a>(metadata: &'a HashMap<String, String>, message: &'a str) -> 
 
 /// Returns the server's advice, unless it adds nothing to the error message.
 fn specific_advice(metadata: &HashMap<String, String>) -> Option<&String> {
-    let advice = metadata.get("what_to_do")?;
-    let is_generic = match metadata.get("generic_advice") {
-        Some(flag) => flag == "true",
-        // Older nodes do not send the flag.
-        None => advice.ends_with("will be rejected again"),
-    };
-    (!is_generic).then_some(advice)
+    if metadata.get("generic_advice").is_some_and(|flag| flag == "true") {
+        return None;
+    }
+    metadata.get("what_to_do")
 }
 
 /// Returns advice for a failed connection. Matches on the message text, because TLS errors do not
@@ -362,7 +359,6 @@ mod tests {
         let entry = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let mut metadata = HashMap::from([entry("what_to_do", "it will be rejected again")]);
         assert_eq!(unknown_name(&metadata, "no `a` in `b`"), Some("a"));
-        assert_eq!(specific_advice(&metadata), None);
         metadata.extend([entry("unknown_name", "b"), entry("generic_advice", "false")]);
         assert_eq!(unknown_name(&metadata, "no `a` in `b`"), Some("b"));
         assert!(specific_advice(&metadata).is_some());

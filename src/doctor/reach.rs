@@ -9,9 +9,7 @@ impl TypeReport {
     pub fn reach_findings(&self) -> Vec<Finding> {
         let listed = &self.namespaces;
         let mut texts = Vec::new();
-        // Below feature level 19, `devices_inherit` is unset and nothing can be configured.
-        let all = listed.namespaces.iter().zip(&listed.settings);
-        for (name, settings) in all.filter(|(_, settings)| settings.devices_inherit.is_some()) {
+        for (name, settings) in listed.namespaces.iter().zip(&listed.settings) {
             if settings.family_purposes.is_empty()
                 && listed.settings.iter().any(|child| child.parent == *name)
             {
@@ -52,7 +50,7 @@ mod tests {
     #[test]
     fn upgraded_family_gets_both_suggestions_until_it_is_configured() {
         for (family_purposes, devices_inherit, count) in
-            [(vec![], None, 0), (vec![], Some(false), 2), (vec!["none".to_owned()], Some(true), 0)]
+            [(vec![], Some(false), 2), (vec!["none".to_owned()], Some(true), 0)]
         {
             let parent =
                 NamespaceSettings { family_purposes, devices_inherit, ..Default::default() };

@@ -53,8 +53,7 @@ pub async fn replay_in(
     if batch_rejection.is_none() || purposes.len() < 2 {
         return Ok(Vec::from_iter(batch_rejection));
     }
-    // Below feature level 3, a single unknown purpose causes the whole request to fail. Retry with
-    // a separate request for each purpose.
+    // An error has only one cause, so send a separate request for each purpose to report all.
     let mut reasons = Vec::new();
     for purpose in purposes {
         reasons.extend(rejection(client.opt_out(request(vec![purpose])).await)?);

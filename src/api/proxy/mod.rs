@@ -281,13 +281,10 @@ async fn check_subjects(
     // candidates.
     match check([&values[..], &variants].concat()).await {
         // `DEFAULT_DENY` may have been caused by a variant (a substring or alternative decoding of
-        // an identifier), and variants do not need consent. A gate may forward the check to an
-        // older node, which rejects two national formats of one phone number as duplicates. A
-        // variant of an address also keeps its consent from counting for the other values.
+        // an identifier), and variants do not need consent. A variant of an address also keeps its
+        // consent from counting for the other values.
         Err(denial)
-            if (!denial.counts_for_variant()
-                || denial.reason == "DUPLICATE_IDENTIFIER"
-                || denial.decided.is_some() && values.len() > 1)
+            if (!denial.counts_for_variant() || denial.decided.is_some() && values.len() > 1)
                 && !values.is_empty()
                 && !variants.is_empty() => {}
         outcome => return outcome,

@@ -5,7 +5,6 @@ use std::{mem, path, time::Duration};
 use refrain_command::CommandError;
 use refrain_formats::backup_label;
 use tokio::time::Instant;
-use tonic::Code;
 use url::Url;
 
 use super::{BackupWriter, Progress};
@@ -41,12 +40,7 @@ async fn send(backup: &BackupWriter<'_>) -> Result<(), CommandError> {
         return Err(CommandError::other("the backup's manifest was deleted or replaced")
             .advise("check the destination, and restart the backup"));
     }
-    let sent = backup.client.report_backup(&label(location)).await;
-    sent.map_err(|error| match error.code() {
-        Code::Unimplemented => CommandError::other("the node's version does not record backups")
-            .advise("the backup itself is complete; upgrade the nodes to monitor its age"),
-        _ => error.into(),
-    })
+    Ok(backup.client.report_backup(&label(location)).await?)
 }
 
 fn label(location: &BackupLocation) -> String {

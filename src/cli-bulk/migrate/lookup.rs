@@ -4,13 +4,11 @@ use std::{mem, slice, sync::Arc};
 
 use refrain_base::purpose_tree::is_within;
 use refrain_client::{Client, Error};
-use refrain_formats::labels::describe_reason;
 use refrain_lists::{migration::Row, partition::is_row_error};
 use refrain_proto::v1::{
     Change, CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason,
 };
 use tokio::sync::Semaphore;
-use tonic::Code;
 
 use super::findings::{Finding, Outcome};
 use crate::rate_limit::within_rate_limit;
@@ -117,19 +115,13 @@ impl Lookup {
         Ok(rows.collect())
     }
 
-    /// Returns the sentences that explain the decision about an identifier, or just its reason if
-    /// the node is too old to explain it.
+    /// Returns the sentences that explain the decision about an identifier.
     pub async fn explain(&self, checked: &Checked) -> Result<String, Error> {
         let identifiers = vec![checked.identifier.clone()];
         let request = CheckRequest { identifiers, ..self.template.clone() };
         let _permit = self.reads.acquire().await;
-        match within_rate_limit(|| self.client.explain(request.clone())).await {
-            Ok(response) => Ok(response.explanation.unwrap_or_default().sentences.join(" ")),
-            Err(error) if error.code() == Code::Unimplemented => {
-                Ok(format!("{}.", describe_reason(checked.reason)))
-            }
-            Err(error) => Err(error),
-        }
+        let response = within_rate_limit(|| self.client.explain(request.clone())).await?;
+        Ok(response.explanation.unwrap_or_default().sentences.join(" "))
     }
 
     /// Returns the preferences of an identifier, or none if a default decided its check.

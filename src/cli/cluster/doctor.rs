@@ -13,7 +13,7 @@ use refrain_cli_client::{
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
 use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
-use refrain_domain::{Feature, escaped, usual_deciding_type};
+use refrain_domain::{escaped, usual_deciding_type};
 use refrain_proto::v1::{
     Connector, ConnectorState, NamespaceSettings, Purpose, StatusResponse, UnlinkedAlias,
 };
@@ -70,7 +70,7 @@ impl DoctorArgs {
                 )),
             }
             match session.client.purposes().await {
-                Ok(list) => findings.extend(missing_deciding_types(&status, &list.purposes)),
+                Ok(list) => findings.extend(missing_deciding_types(&list.purposes)),
                 Err(error) => findings.push((
                     Severity::Note,
                     format!("cannot list the purposes: {}", error.message()),
@@ -142,10 +142,7 @@ fn has_aliases(settings: &NamespaceSettings) -> bool {
 }
 
 /// Suggests the deciding types that a new cluster would have.
-fn missing_deciding_types(status: &StatusResponse, purposes: &[Purpose]) -> Vec<Finding> {
-    if status.feature_level < Feature::DecidingTypes.level() {
-        return Vec::new();
-    }
+fn missing_deciding_types(purposes: &[Purpose]) -> Vec<Finding> {
     let unset =
         purposes.iter().filter(|purpose| purpose.deciding_type.is_empty() && !purpose.essential);
     let findings = unset.filter_map(|Purpose { name, .. }| {

@@ -127,8 +127,8 @@ async fn warn_about_evidence(node: &str, session: &Session) -> bool {
     for warning in &warnings {
         print_stderr(&format!(
             "warning: {warning}; removing the node will make this evidence unreadable\n  to keep \
-             the evidence readable: start the node, run `refrain cluster upgrade`, and wait until \
-             this warning disappears from `refrain cluster status`"
+             the evidence readable: start the node, and wait until this warning disappears from \
+             `refrain cluster status`"
         ));
     }
     !warnings.is_empty()
@@ -259,12 +259,7 @@ impl InitArgs {
                     probed => break probed,
                 }
             };
-            match probed {
-                Err(error) if error.code() == tonic::Code::Unimplemented => session.output.note(
-                    format_args!("warning: the node is too old to ask {peer} for its cluster"),
-                ),
-                probed => check(peer, probed.map(|node| node.cluster_id))?,
-            }
+            check(peer, probed.map(|node| node.cluster_id))?;
         }
         Ok(())
     }

@@ -175,9 +175,7 @@ impl IdentifiersCommand {
 async fn warn_of_unshared_links(session: &Session) {
     let unshared = match session.client.unshared_links().await {
         Ok(unshared) => unshared,
-        Err(error) if [Code::PermissionDenied, Code::Unimplemented].contains(&error.code()) => {
-            return;
-        }
+        Err(error) if error.code() == Code::PermissionDenied => return,
         Err(error) => {
             return session
                 .output

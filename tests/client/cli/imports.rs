@@ -456,14 +456,3 @@ fn consent_with_an_unknown_outcome_is_reported() {
     let report = std::fs::read_to_string(report).unwrap();
     assert!(report.contains("2,unconfirmed"), "{report}{}", stderr(&output));
 }
-
-#[test]
-fn older_node_receives_the_links_of_a_file_one_at_a_time() {
-    let node = Fake::start();
-    let list = Csv::new("email,account\nada@example.com,4711\nbob@example.com,4712\n");
-    let path = list.dir.path().join("list.csv");
-    let flags = "--column account=account --region US -o json";
-    let output = run(&node, &format!("identifiers link --file {} {flags}", path.display()));
-    assert_eq!(status(&output), 0, "{}", stderr(&output));
-    assert_eq!(json(&output.stdout)["linked"], 2);
-}

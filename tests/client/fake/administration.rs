@@ -17,7 +17,7 @@ impl ClusterService for Api {
         self.response(|_| Ok(InitResponse::default())).await
     }
 
-    /// Stalls while catching up for the address `unreachable:7401`, and otherwise fails to promote.
+    /// Repeats the first stage for the address `unreachable:7401`, and otherwise fails to promote.
     async fn add(&self, request: Request<AddRequest>) -> Reply<Self::AddStream> {
         let update = |stage: &str, lag| AddProgress {
             stage: stage.to_owned(),
@@ -25,7 +25,7 @@ impl ClusterService for Api {
             ..AddProgress::default()
         };
         let updates = if request.into_inner().peer_address == "unreachable:7401" {
-            stream::repeat(Ok(update("catching_up", u64::MAX))).boxed()
+            stream::repeat(Ok(update("invited", 0))).boxed()
         } else {
             let stages = ["invited", "promoting"].map(|stage| Ok(update(stage, 0)));
             stream::iter(stages).chain(stream::iter([Err(no_quorum())])).boxed()

@@ -74,9 +74,14 @@ impl RegistryService for Api {
         .await
     }
 
-    // Without `get_phone_country`, the CLI uses its fallback for older nodes.
+    async fn get_phone_country(
+        &self,
+        _: Request<GetPhoneCountryRequest>,
+    ) -> Reply<GetPhoneCountryResponse> {
+        self.response_without_fault(|_| Ok(GetPhoneCountryResponse::default()))
+    }
+
     not_implemented! {
-        get_phone_country(GetPhoneCountryRequest) -> GetPhoneCountryResponse;
         count_unshared_links(CountUnsharedLinksRequest) -> CountUnsharedLinksResponse;
         put_purpose(PutPurposeRequest) -> PutPurposeResponse;
         rename_purpose(RenamePurposeRequest) -> RenamePurposeResponse;

@@ -244,8 +244,21 @@ impl PreferenceService for Api {
         .await
     }
 
-    async fn batch_write(&self, _: Request<BatchWriteRequest>) -> Reply<BatchWriteResponse> {
-        Err(Status::unimplemented("the fake stands for an older node"))
+    async fn batch_write(&self, request: Request<BatchWriteRequest>) -> Reply<BatchWriteResponse> {
+        let mut results = Vec::new();
+        for BatchWriteItem { request_id, change, link } in request.into_inner().items {
+            let result = if let Some(change) = change {
+                let request = Request::new(SetPreferencesRequest { request_id, ..change });
+                batch_write_result::Result::Change(
+                    self.set_preferences(request).await?.into_inner(),
+                )
+            } else {
+                let request = Request::new(LinkIdentifiersRequest { request_id, ..link.unwrap() });
+                batch_write_result::Result::Link(self.link_identifiers(request).await?.into_inner())
+            };
+            results.push(BatchWriteResult { result: Some(result) });
+        }
+        Ok(Response::new(BatchWriteResponse { results }))
     }
 
     async fn get_import(&self, request: Request<GetImportRequest>) -> Reply<GetImportResponse> {
