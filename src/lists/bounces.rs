@@ -158,8 +158,8 @@ pub fn address_type(row: &ImportRow) -> &'static str {
 }
 
 /// Reduces a bounce to its address, and returns whether the row is to be sent as one.
-pub fn prepare_bounce(row: &mut ImportRow, remarks: &[Remark], is_accepted: bool) -> bool {
-    let is_bounce = is_accepted && remarks.contains(&Remark::Bounce);
+pub fn prepare_bounce(row: &mut ImportRow, remarks: &[Remark]) -> bool {
+    let is_bounce = remarks.contains(&Remark::Bounce);
     if is_bounce {
         let kind = address_type(row);
         row.identifiers.retain(|one| one.r#type == kind);

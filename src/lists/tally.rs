@@ -58,8 +58,8 @@ impl Tally {
         }
     }
 
-    /// Adds the rows for which an older cluster reported only totals. `changed` and `unchanged` are
-    /// those totals, and `lines` is the number of imported lines.
+    /// Adds the rows for which an earlier version's resume file has only totals. `changed` and
+    /// `unchanged` are those totals, and `lines` is the number of imported lines.
     #[must_use]
     pub fn completed(mut self, changed: u64, unchanged: u64, lines: u64) -> Self {
         if self.results < changed + unchanged {

@@ -255,12 +255,6 @@ impl ImportArgs {
             self.set_baseline(import, &outcome, &report, &saved, session).await?;
         }
         let mut dates = outcome.date_question.clone();
-        if let Some(dates) = dates.as_ref().filter(|_| totals.lacks_results()) {
-            output.note(format_args!(
-                "warning: {dates}; this cluster cannot report whether that affected a consent \
-                 until you run `refrain cluster upgrade`"
-            ));
-        }
         dates.take_if(|_| !totals.tally.has_met_consent() && !totals.has_lost_results(import));
         let questions = outcome.questions.iter().cloned().chain(dates).collect();
         self.check_answered(questions).map_err(|failure| {

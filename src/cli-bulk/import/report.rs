@@ -63,8 +63,6 @@ pub struct RowReport {
     /// Identifiers that were imported without a link because they may belong to someone else.
     unlinked: u64,
     bounces: u64,
-    /// Whether the cluster's feature level is too low for bounces.
-    pub lacks_bounces: bool,
     /// Whether the list's name mentions bounces.
     pub is_named_bounces: bool,
     subscribed: u64,
@@ -133,7 +131,7 @@ impl RowReport {
         self.rows += u64::from(!is_repeated && !matches!(line, Line::Remark(_, Remark::Comment)));
         match line {
             Line::Row(line, mut row, remarks) => {
-                let is_bounce = prepare_bounce(&mut row, &remarks, !self.lacks_bounces);
+                let is_bounce = prepare_bounce(&mut row, &remarks);
                 for remark in remarks {
                     self.remark(line, remark);
                 }
@@ -237,13 +235,8 @@ impl RowReport {
         let new_ranges = new_ranges.into_iter().chain(self.new_ranges.lines());
         let conflicts = counted(self.conflicts.count, "opt-out")
             .map(|rows| format!("found {rows} in conflict with an opt-in in the same file"));
-        let bounces = counted(self.bounces, "bounce").map(|bounces| {
-            if self.lacks_bounces {
-                format!("imported {bounces} as opt-outs, which also deny linked identifiers, because the cluster is below feature level 19")
-            } else {
-                format!("found {bounces}; a bounce denies only its address")
-            }
-        });
+        let bounces = counted(self.bounces, "bounce")
+            .map(|bounces| format!("found {bounces}; a bounce denies only its address"));
         let bounces = bounces.or_else(|| {
             let hint = "no row is marked as a bounce, so each also denies linked identifiers; if \
                         the list has only bounces, undo this import and repeat it with --bounces";

@@ -9,7 +9,7 @@ use std::{
 use futures::stream;
 use refrain_base::limits::MAX_PURPOSES;
 use refrain_client::{Client, Error, Import, ImportStep, TaggedResult};
-use refrain_lists::{Line, Question, RejectedRow, Remark, Table, TableError};
+use refrain_lists::{Line, Question, RejectedRow, Table, TableError};
 use refrain_proto::v1::ImportHeader;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
@@ -59,27 +59,13 @@ pub async fn send(
     let end = Cell::new((Some(interrupted), None));
     // The hash of the file up to each recent row, newest first, and the number of rows read.
     let hashes = RefCell::new((VecDeque::new(), 0_u64));
-    // Whether the cluster has been asked if it accepts bounces, and the error if that failed.
-    let (has_asked, call_error) = (Cell::new(false), Cell::new(None));
     let has_undated_rows = Cell::new(false);
     let purposes = RefCell::new(BTreeSet::new());
-    let namespace = header.namespace.clone();
     report.borrow_mut().is_named_bounces = header.list.to_lowercase().contains("bounce");
     let rows = stream::unfold(spawn_reader(table), |mut receiver| async {
         loop {
             match receiver.recv().await? {
                 Read::Line(line, sha256) => {
-                    let is_bounce = matches!(&line, Line::Row(_, _, remarks) if remarks.contains(&Remark::Bounce));
-                    if is_bounce && !has_asked.replace(true) {
-                        match client.accepts_bounces(&namespace).await {
-                            Ok(accepts) => report.borrow_mut().lacks_bounces = !accepts,
-                            Err(error) => {
-                                call_error.set(Some(error));
-                                end.set((None, None));
-                                return None;
-                            }
-                        }
-                    }
                     let Some(row) = report.borrow_mut().record_line(line) else {
                         continue;
                     };
@@ -112,7 +98,6 @@ pub async fn send(
     };
     let import =
         Box::pin(client.import_from(first_unreported, is_complete, header, rows, on_step)).await;
-    let import = call_error.take().map_or(import, Err);
     let (error, date_question) = end.take();
     let (read_error, questions) = match error {
         Some(TableError::Ambiguous(questions)) => (None, questions),

@@ -28,14 +28,9 @@ impl ImportTotals {
         self.tally.clone_from(&record.tally);
     }
 
-    /// Returns whether the cluster's feature level is too low to report the result of each row.
-    pub fn lacks_results(&self) -> bool {
-        self.tally.results < self.changed + self.unchanged
-    }
-
     /// Returns whether the results of some rows were lost with a response.
     pub fn has_lost_results(&self, import: &Import) -> bool {
-        !self.lacks_results() && self.tally.results + self.rejected < import.next_row
+        self.tally.results + self.rejected < import.next_row
     }
 
     /// Prints the summary of a completed import. `has_import_id` is whether `--import-id` was

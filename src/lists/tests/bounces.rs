@@ -6,7 +6,7 @@ use crate::mapping::EXPORTS;
 /// Returns the first letter of each row that is a bounce.
 fn bounces(text: &str, mapping: &Mapping) -> String {
     let initial = |line| match line {
-        Line::Row(_, mut row, remarks) => prepare_bounce(&mut row, &remarks, true).then(|| {
+        Line::Row(_, mut row, remarks) => prepare_bounce(&mut row, &remarks).then(|| {
             assert_eq!(row.identifiers.len(), 1);
             text_of(&row.identifiers[0])[..1].to_owned()
         }),

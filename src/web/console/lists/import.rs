@@ -247,9 +247,7 @@ fn describe(remark: Remark) -> String {
         Remark::NotOptedOut | Remark::Held => {
             "skipped because the row is not an opt-out".to_owned()
         }
-        Remark::Bounce => {
-            "a bounce, which from feature level 19 blocks only its address".to_owned()
-        }
+        Remark::Bounce => "a bounce, which blocks only its address".to_owned(),
         Remark::Superseded => "skipped because a later row or time opts in again".to_owned(),
         Remark::Contradicted => "opted out, although the file also has an opt-in".to_owned(),
         Remark::NewRange => {
@@ -273,7 +271,6 @@ struct Batches {
     summary: ImportSummary,
     /// The rows to write next.
     rows: Vec<ImportEntry>,
-    accepts_bounces: bool,
     /// The line number and the cells of each of these rows.
     lines: Vec<(u64, Vec<String>)>,
     /// Number of rows before the current batch.
@@ -316,7 +313,7 @@ impl Batches {
             && let Some(line) = self.table.next().map_err(invalid_file)?
         {
             if let Line::Row(line, mut row, remarks) = line {
-                let is_bounce = prepare_bounce(&mut row, &remarks, self.accepts_bounces);
+                let is_bounce = prepare_bounce(&mut row, &remarks);
                 let cells = self.table.cells();
                 identifiers += row.identifiers.len();
                 purposes += row.purposes.len();
@@ -341,13 +338,11 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
         },
     };
     form.begin_writing();
-    let accepts_bounces = web.accepts_bounces();
     let batches = upload.blocking(move |form| {
         let batches = Batches {
             table: form.open(Table::open, &summary.mapping)?,
             summary,
             rows: Vec::new(),
-            accepts_bounces,
             lines: Vec::new(),
             sent: 0,
             accepted: 0,
@@ -358,13 +353,11 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
         batches.advance(ImportOptOutsResponse::default())
     });
     let mut batches = batches.await?;
-    let (mut changed, mut unchanged, mut gates_pending) = (0, 0, false);
+    let mut gates_pending = false;
     while !batches.rows.is_empty() {
         upload.progress(batches.sent, Some(batches.summary.rows));
         let rows = std::mem::take(&mut batches.rows);
         let response = web.import_rows(&upload.call, &header, batches.sent, &rows).await?;
-        changed += response.changed;
-        unchanged += response.unchanged;
         gates_pending = response.gates_pending;
         batches = upload.blocking(|_| batches.advance(response)).await?;
     }
@@ -372,7 +365,7 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
         web.await_imported(&upload.call).await?;
     }
     let accepted = batches.accepted;
-    let tally = std::mem::take(&mut batches.tally).completed(changed, unchanged, accepted);
+    let tally = std::mem::take(&mut batches.tally);
     let dates = batches.summary.date_question.as_ref().filter(|_| tally.has_met_consent());
     let outcome = html! {
         div.notice.good[accepted > 0 && dates.is_none()] {
