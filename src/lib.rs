@@ -1,20 +1,20 @@
 //! Refrain, a self-hosted opt-out authority. This crate contains the Rust client and the server.
 //!
-//! Start with [`client::Client`]. The API messages are in [`proto::v1`], and [`proof`] verifies
-//! journal checkpoints. The server is private, apart from the internals that `node` exports for
-//! tests.
+//! Start with [`client::Client`]. The API messages are in [`proto::v1`], and [`stamp`] has the
+//! types for signed decisions. The server is private, apart from the internals that hidden modules
+//! export for tests.
 //!
 //! The manual is in the repository: `README.md` is a quick start, `docs/guides/integrate.md` covers
 //! the API, and `docs/design/architecture.md` describes the crates.
 
-#[doc(inline)]
+#[doc(hidden)]
 pub use refrain_base::clock;
 #[cfg(feature = "client")]
 #[doc(inline)]
 pub use refrain_client as client;
-#[doc(inline)]
+#[doc(hidden)]
 pub use refrain_net as net;
-#[doc(inline)]
+#[doc(hidden)]
 pub use refrain_proof as proof;
 #[doc(inline)]
 pub use refrain_stamp as stamp;

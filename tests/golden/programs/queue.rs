@@ -135,6 +135,7 @@ async fn by_check(client: &Client, event: &Value) -> String {
         identifiers: vec![Identifier {
             r#type: "account".to_owned(),
             form: Some(Form::Token(token.to_owned())),
+            ..Default::default()
         }],
         purpose: PURPOSE.to_owned(),
         ..Default::default()
