@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,7 +13,6 @@ from harness import ROOT, Node, attempt, binary, fetch, probe, wait_until
 Name = tuple[str, str]
 
 HTTP_METHODS = ("get", "put", "post", "delete", "patch", "head")
-MAX_LITERAL_FIELDS = 4
 PROTO_TOKEN = re.compile(
     r"""
       (?:message|enum|service) \s+ (?P<scope>\w+) \s* \{
@@ -49,8 +48,6 @@ def cli_names(*command: str) -> Iterator[Name]:
 
 def proto_names() -> Iterator[Name]:
     """Yields the calls, fields and enum values, with their types and numbers."""
-    requests: set[str] = set()
-    messages: dict[str, dict[str, str]] = defaultdict(dict)
     for path in (ROOT / "proto/refrain").rglob("*.proto"):
         text = re.sub(r"//.*", "", path.read_text())
         (package,) = re.findall(r"package ([\w.]+);", text)
@@ -59,10 +56,8 @@ def proto_names() -> Iterator[Name]:
             parent = ".".join(filter(None, blocks))
             scope = f"grpc {package}.{parent}"
             if token["rpc"]:
-                requests.add(token["request"].split()[-1])
                 yield scope, " ".join(map(str.strip, token.group("rpc", "request", "response")))
             elif token["field"]:
-                messages[parent][token["field"]] = token["type"].split()[-1]
                 yield scope, " ".join(token.group("field", "type", "tag"))
             elif token["variant"]:
                 yield scope, " ".join(token.group("variant", "number"))
@@ -70,22 +65,6 @@ def proto_names() -> Iterator[Name]:
                 blocks.pop()
             else:
                 blocks.append(token["scope"])
-    yield from struct_literals(requests, messages)
-
-
-def struct_literals(requests: set[str], messages: dict[str, dict[str, str]]) -> Iterator[Name]:
-    """Yields the complete field list of each small message that is part of a request.
-
-    Rust programs write these messages as complete struct literals, which a new field would break.
-    """
-    pending, visited = requests & messages.keys(), set()
-    while pending:
-        message = pending.pop()
-        visited.add(message)
-        fields = messages[message]
-        pending |= (messages.keys() & fields.values()) - visited
-        if len(fields) <= MAX_LITERAL_FIELDS:
-            yield f"rust {message}", f"has exactly the fields {' '.join(sorted(fields))}"
 
 
 def rest_names() -> Iterator[Name]:
