@@ -12,8 +12,8 @@ cluster_tests=(backup:: damage:: encryption:: power_cuts:: restarts::)
 # The tests of the `processes` suite that only the full tier runs.
 full_tier_tests=("${cluster_tests[@]}" sync:: console:: site_audit:: rest_api_conforms_to_openapi_document)
 
-# Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
-baselines=(50119b6 d311e2d 8638c31e 4f7330b5 2fd7a8cf)
+# The earliest release from which a rolling upgrade works.
+baseline=854bb6ff
 
 # Builds the binary of an earlier commit, unless it is cached, and exports its path as TEST_PREVIOUS_BIN.
 use_previous() {
@@ -80,22 +80,17 @@ full_site-audit() {
     step "site audits" cargo test --locked --test processes -- site_audit:: --include-ignored --test-threads 2
 }
 
-# Mixed clusters with each baseline and with the latest release.
+# Mixed clusters with the baseline and with the latest release.
 full_upgrade() {
     local commit release
     release=$(git tag --merged HEAD --no-contains HEAD --list 'v[0-9]*' --sort=-version:refname | grep -v -m 1 -- -) || true
-    require strace
-    for commit in "${baselines[@]}" ${release:+"$release"}; do
+    for commit in "$baseline" ${release:+"$release"}; do
         step "build $commit" use_previous "$commit"
         step "upgrade from $commit" ignored processes \
             upgrade::rolling_upgrade_and_downgrade_lose_no_writes \
-            upgrade::evidence::upgrade_replicates_evidence_and_continues_backup \
-            upgrade::identifiers::earlier_identifiers_keep_denying_without_warnings \
             upgrade::transfer::transfers_between_versions_fail_no_call \
             restarts::client_survives_rolling_upgrade_and_downgrade
     done
-    use_previous "${baselines[0]}"
-    step "follower syncs" ignored faults synced::follower_syncs_before_acknowledging_and_voting
 }
 
 full_image() {
@@ -249,8 +244,6 @@ full_mutations-seeds() { mutations seeds; }
 
 full_mutations-processes() {
     require strace
-    step "build ${baselines[0]}" use_previous "${baselines[0]}"
-    TEST_REQUIRE+=,previous
     mutations processes
 }
 

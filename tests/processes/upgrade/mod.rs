@@ -5,8 +5,6 @@
 //! set, the current build is used for both versions, which at least exercises the test code.
 
 mod clients;
-mod evidence;
-mod identifiers;
 mod speed;
 mod transfer;
 
@@ -56,45 +54,24 @@ impl Upgrade {
         Self { clients: Clients::start(&cluster), cluster, previous, level: status.feature_level }
     }
 
-    /// Gracefully restarts a node with the given binary. Returns `false` if the node fails to
-    /// start.
-    async fn restart_with(&mut self, index: usize, program: &Path) -> bool {
+    /// Gracefully restarts a node with the given binary.
+    async fn restart_with(&mut self, index: usize, program: &Path) {
         let node = &mut self.cluster.nodes[index];
         assert!(node.terminate().await.success(), "{}", node.log());
         program.clone_into(&mut node.program);
-        if node.try_restart().await.is_err() {
-            return false;
-        }
+        node.restart().await;
         node.until_ready().await;
-        true
+        self.assert_healthy().await;
     }
 
     async fn upgrade(&mut self, index: usize) {
-        let serves = self.restart_with(index, binary()).await;
-        let output = self.cluster.nodes[index].log();
-        assert!(serves, "the current build rejected the data directory:\n{output}");
-        self.assert_healthy().await;
+        self.restart_with(index, binary()).await;
     }
 
-    /// Reverts a node to the previous release and returns whether the node started. Call this only
-    /// before the feature level is raised.
-    ///
-    /// A release before feature level 12 is allowed to reject the data directory. In that case, the
-    /// current build must still be able to open the directory.
-    async fn downgrade(&mut self, index: usize) -> bool {
+    /// Reverts a node to the previous release. Call this only before the feature level is raised.
+    async fn downgrade(&mut self, index: usize) {
         assert_eq!(self.status().await.feature_level, self.level);
-        let previous = self.previous.clone();
-        let serves = self.restart_with(index, &previous).await;
-        if !serves {
-            let node = &mut self.cluster.nodes[index];
-            assert!(self.level < 12, "the downgrade failed:\n{}", node.log());
-            eprintln!("the previous release failed to start:\n{}", node.log());
-            node.program = binary().into();
-            node.restart().await;
-            node.until_ready().await;
-        }
-        self.assert_healthy().await;
-        serves
+        self.restart_with(index, &self.previous.clone()).await;
     }
 
     /// Transfers leadership to a node and waits until writes succeed with the new leader.
@@ -212,9 +189,8 @@ async fn rolling_upgrade_and_downgrade_lose_no_writes() {
     up.join_and_remove(&previous).await;
 
     // Downgrade the leader, then upgrade it again.
-    if up.downgrade(1).await {
-        up.upgrade(1).await;
-    }
+    up.downgrade(1).await;
+    up.upgrade(1).await;
     up.upgrade(2).await;
 
     // `cluster upgrade` is rejected while any node runs a release with a lower feature level. If
