@@ -154,6 +154,8 @@ pub const CUT_OFF_ELECTION_TIMEOUTS: u32 = 3;
 pub const CUT_OFF_PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// Default polling interval of background tasks.
 pub const TASK_INTERVAL: Duration = Duration::from_millis(500);
+/// Time after its start at which a node warns that the cluster has not raised its feature level.
+pub const RAISE_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// Polling interval of two background tasks: one logs changes in leader and peer status, and the
 /// other triggers log compaction.
 pub const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -20,7 +20,8 @@ use refrain_base::{
     ignore_poison,
 };
 use refrain_domain::{
-    Body, EventId, Feature, KeyFingerprint, Millis, RequestId, Revision, SealingKey, State,
+    Body, EventId, Feature, KeyFingerprint, MIN_SERVED_LEVEL, Millis, RequestId, Revision,
+    SealingKey, State,
 };
 use refrain_net::{Connector, tls::certificate::Certificate};
 use refrain_proto::peer::Setting;
@@ -320,8 +321,15 @@ impl Core {
         }
     }
 
-    /// Fails if the local state is poisoned, is uninitialized, or was created with a different
-    /// token key.
+    /// Returns the feature level if the cluster exists but is below [`MIN_SERVED_LEVEL`], according
+    /// to the local state. See `tasks::minimum_level`.
+    pub(super) fn unserved_level(&self) -> Option<u32> {
+        let level = self.with_state(State::feature_level);
+        (1..MIN_SERVED_LEVEL).contains(&level).then_some(level)
+    }
+
+    /// Fails if the local state is poisoned, is uninitialized, was created with a different token
+    /// key, or is below [`MIN_SERVED_LEVEL`].
     ///
     /// Call this again after [`Self::with_state`]. The state machine may have panicked partway
     /// through an entry while the reader was waiting for the lock.
@@ -329,10 +337,12 @@ impl Core {
         if self.replica.poisoned() {
             return Err(Unavailable::StorageFailed);
         }
-        match self.with_loaded_state(State::key_fingerprint)? {
-            None => Err(Unavailable::Starting),
-            Some(fingerprint) if fingerprint == self.parts.key_fingerprint => Ok(()),
-            Some(_) => Err(Unavailable::TokenKeyMismatch),
+        match self.with_loaded_state(|state| (state.key_fingerprint(), state.feature_level()))? {
+            (Some(fingerprint), _) if fingerprint != self.parts.key_fingerprint => {
+                Err(Unavailable::TokenKeyMismatch)
+            }
+            (Some(_), MIN_SERVED_LEVEL..) => Ok(()),
+            _ => Err(Unavailable::Starting),
         }
     }
 
@@ -340,9 +350,10 @@ impl Core {
     pub(super) fn ensure_can_propose(&self, body: &Body) -> Result<(), Unavailable> {
         self.ensure_joined()?;
         match (self.ensure_state_valid(), body) {
-            // Allow `Create` on an uninitialized state, because it is the command that initializes
-            // the state.
+            // These two commands make the state valid.
             (Ok(()), _) | (Err(Unavailable::Starting), Body::Create(_)) => {}
+            (Err(Unavailable::Starting), Body::RaiseFeatureLevel(_))
+                if self.unserved_level().is_some() => {}
             (Err(error), _) => return Err(error),
         }
         self.ensure_can_lead()

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use refrain_domain::{Capacity, Feature, NodeId, State};
+use refrain_domain::{Capacity, Feature, MIN_SERVED_LEVEL, NodeId, State};
 
 use super::memory;
 use crate::{
@@ -98,10 +98,22 @@ impl Core {
         })
     }
 
+    /// Explains why this node does not serve, if the cluster's feature level is too low.
+    pub(crate) fn unserved_level_alarm(&self) -> Option<String> {
+        Some(format!(
+            "node {} does not serve at feature level {}. The cluster raises itself to level \
+             {MIN_SERVED_LEVEL} once a majority of the voters is running and no running member is \
+             outdated: stop all nodes, and start this version on all of them. On Kubernetes, \
+             delete all pods together",
+            NodeId(self.node_id()),
+            self.unserved_level()?
+        ))
+    }
+
     /// Returns the alarms about this node.
     pub(super) fn node_alarms(&self) -> Vec<String> {
         let id = NodeId(self.node_id());
-        let mut alarms = Vec::new();
+        let mut alarms = Vec::from_iter(self.unserved_level_alarm());
         // Only other members depend on a recorded address, and only on the peer address.
         if let Some((recorded, _)) = self.own_membership()
             && recorded.peer_address != self.parts.advertised.peer_address

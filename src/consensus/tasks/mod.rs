@@ -11,6 +11,7 @@ mod import_undo;
 mod leader;
 mod leader_changes;
 mod log_ring;
+mod minimum_level;
 pub mod peer_encryption;
 mod poll_results;
 pub mod recovery;
@@ -49,6 +50,7 @@ pub fn spawn(
         cut_off::watch(core.clone()).boxed(),
         recovery::recover(core.clone()).boxed(),
         leader::run(core.clone()).boxed(),
+        minimum_level::raise(core.clone()).boxed(),
         failover::run(core.clone()).boxed(),
         handover::hand_over_when_unfit(core.clone()).boxed(),
         compaction::compact(core.clone()).boxed(),
