@@ -1,5 +1,4 @@
-//! Matches requests with responses in traced socket I/O by decoding HTTP/2 frames, gRPC messages
-//! and Raft messages.
+//! Matches requests with responses in traced socket I/O by decoding HTTP/2 frames.
 
 use std::collections::HashMap;
 
@@ -9,23 +8,14 @@ use super::calls::Syscall;
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Size of an HTTP/2 frame header: length, type, flags and stream ID.
 const FRAME_HEADER_LEN: usize = 9;
-/// Size of the gRPC message prefix.
-const GRPC_PREFIX_LEN: usize = 5;
-/// The `RaftKind` of a message that carries log entries.
-pub const APPEND: u8 = 1;
-/// The `RaftKind` of a vote request.
-pub const VOTE: u8 = 2;
 
 /// A request, and its response if there was one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exchange {
     /// Trace index at which the request was fully received.
     pub arrived: usize,
-    /// Trace index at which the process began to send the response. `None` if the sender canceled
-    /// the request first, as a leader does when it steps down.
+    /// Trace index at which the process began to send the response, if it did.
     pub sent: Option<usize>,
-    /// The response body.
-    message: Vec<u8>,
 }
 
 /// The data observed on one HTTP/2 stream.
@@ -34,7 +24,6 @@ struct Stream {
     request: Vec<u8>,
     arrived: Option<usize>,
     sent: Option<usize>,
-    message: Vec<u8>,
 }
 
 /// Returns the request-response pairs that the traced process served, keeping only those whose
@@ -63,12 +52,8 @@ pub fn exchanges(calls: &[Syscall], wanted: impl Fn(&[u8]) -> bool) -> Vec<Excha
                     if stream.arrived.is_none() {
                         continue;
                     }
-                    match frame.kind {
-                        Frame::HEADERS => {
-                            stream.sent.get_or_insert(index);
-                        }
-                        Frame::DATA => stream.message.extend(frame.bytes),
-                        _ => {}
+                    if frame.kind == Frame::HEADERS {
+                        stream.sent.get_or_insert(index);
                     }
                 }
             }
@@ -80,9 +65,7 @@ pub fn exchanges(calls: &[Syscall], wanted: impl Fn(&[u8]) -> bool) -> Vec<Excha
     let streams = all.flat_map(|socket| socket.streams.into_values());
     streams
         .filter(|stream| wanted(&stream.request))
-        .filter_map(|stream| {
-            Some(Exchange { arrived: stream.arrived?, sent: stream.sent, message: stream.message })
-        })
+        .filter_map(|stream| Some(Exchange { arrived: stream.arrived?, sent: stream.sent }))
         .collect()
 }
 
@@ -129,46 +112,6 @@ impl Direction {
         }
         frames
     }
-}
-
-/// Returns whether `message` is a Raft message of the given kind.
-pub fn is_raft_message(message: &[u8], kind: u8) -> bool {
-    let raft = || {
-        // A `RaftMessage` starts with the envelope, followed by the kind.
-        let rest = message.get(GRPC_PREFIX_LEN..)?.strip_prefix(&[0x0a])?;
-        let (length, rest) = varint(rest)?;
-        let rest = rest.get(usize::try_from(length).ok()?..)?;
-        Some(rest.starts_with(&[0x10, kind]))
-    };
-    raft() == Some(true)
-}
-
-impl Exchange {
-    /// Returns whether the response to a vote request grants the vote.
-    pub fn grants(&self) -> bool {
-        let granted = || {
-            // The `RaftReply` payload starts with the vote (term, candidate, committed flag),
-            // followed by the granted flag.
-            let rest = self.message.get(GRPC_PREFIX_LEN..)?.strip_prefix(&[0x0a])?;
-            let (_, rest) = varint(rest)?;
-            let (_, rest) = varint(rest)?;
-            let (_, rest) = varint(rest.strip_prefix(&[1])?)?;
-            Some(*rest.get(1)? == 1)
-        };
-        granted() == Some(true)
-    }
-}
-
-/// Decodes a varint and returns it with the remaining bytes.
-fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let mut varint = 0;
-    for (at, byte) in bytes.iter().enumerate().take(10) {
-        varint |= u64::from(byte & 0x7f).checked_shl(7 * u32::try_from(at).ok()?)?;
-        if byte & 0x80 == 0 {
-            return Some((varint, &bytes[at + 1..]));
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Invariant I9: a node calls `fdatasync` before it acknowledges a log append or grants a vote. The
-//! test observes the node with strace.
+//! tests observe and delay the node's system calls with strace.
 //!
 //! Raft requires "persistent state on all servers, updated on stable storage before responding to
 //! RPCs" (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", USENIX ATC
@@ -11,13 +11,15 @@ mod frames;
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
+use refrain::proto::v1::{
+    TransferLeaderRequest, cluster_service_client::ClusterServiceClient,
+    preference_service_client::PreferenceServiceClient,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::{
-    LaunchOptions, Node, Runtime, TEST_TIMEOUT, channel, eventually, expect, retryable_opt_out,
-    skip, token_key, until_ring_is_used,
+    Cluster, Node, TEST_TIMEOUT, channel, eventually, retryable_opt_out, skip, until_ring_is_used,
 };
 
 use self::{
@@ -35,17 +37,15 @@ struct Trace {
 }
 
 impl Trace {
-    /// Attaches strace to a node. If strace cannot attach, prints a notice that the test is skipped
-    /// and returns `None`.
-    async fn attach(node: &Node, to: &Path) -> Option<Self> {
+    /// Attaches strace to a node, and delays each of its syncs. If strace cannot attach, prints a
+    /// notice that the test is skipped and returns `None`.
+    async fn attach(node: &Node, to: &Path, delay: Duration) -> Option<Self> {
         let pid = node.pid().unwrap();
         let strace = Command::new("strace")
             .args(["-f", "-xx", "-s", "1048576", "-o"])
             .arg(to)
             .args(["-e", "trace=fsync,fdatasync,close,/recv,/send,read,readv,write,writev"])
-            // Delay each sync by 20 ms. On a fast disk, it would otherwise complete before the
-            // response even if the node did not wait for it.
-            .args(["-e", "inject=fsync,fdatasync:delay_enter=20000"])
+            .args(["-e", &format!("inject=fsync,fdatasync:delay_enter={}", delay.as_micros())])
             .args(["-p", &pid.as_raw_nonzero().to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -110,7 +110,9 @@ async fn single_node_syncs_before_acknowledging() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start_single(&dir).await;
     until_ring_is_used(&node).await;
-    let Some(trace) = Trace::attach(&node, &dir.path().join("trace")).await else {
+    // On a fast disk, a sync would complete before the response even if the node did not wait.
+    let delay = Duration::from_millis(20);
+    let Some(trace) = Trace::attach(&node, &dir.path().join("trace"), delay).await else {
         return;
     };
     let mut client = PreferenceServiceClient::new(channel(&node.client).unwrap());
@@ -133,77 +135,45 @@ async fn single_node_syncs_before_acknowledging() {
     }
 }
 
+/// Peer traffic is encrypted, so this test cannot match messages with syncs. In a cluster of two
+/// voters, however, every commit and election needs the follower, and must wait for its slow disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run full upgrade"]
 async fn follower_syncs_before_acknowledging_and_voting() {
-    // The current version encrypts peer traffic, so strace cannot see the messages. To keep the
-    // traffic in plaintext, the traced node's two peers run an older release that does not encrypt.
-    let Some(previous) = std::env::var_os("TEST_PREVIOUS_BIN") else {
-        skip(
-            "previous",
-            "cannot trace appends: set TEST_PREVIOUS_BIN to a release that does not encrypt peer \
-             traffic",
-        );
+    const DELAY: Duration = Duration::from_millis(400);
+    let timing = ["--election-timeout-min-ms=3000", "--election-timeout-max-ms=4000"];
+    let cluster = Cluster::start(2, &timing).await;
+    let leader = cluster.leader().await;
+    let (fast, slow) = (&cluster.nodes[leader], &cluster.nodes[1 - leader]);
+    let Some(trace) = Trace::attach(slow, &cluster.dir.path().join("trace"), DELAY).await else {
         return;
     };
-    let dir = tempfile::tempdir().unwrap();
-    let key = token_key(dir.path());
-    let mut nodes = Vec::new();
-    for slot in 0..3 {
-        let data = dir.path().join(format!("node{slot}"));
-        let mut home = LaunchOptions { runtime: Runtime::mixed(slot), ..LaunchOptions::default() };
-        if slot != 1 {
-            home.program = (&previous).into();
-        }
-        nodes.push(Node::start_at(home, &data, &key, &["--join"], Vec::new()).await);
+    let mut client = PreferenceServiceClient::new(channel(&fast.client).unwrap());
+    for at in 0..5 {
+        let began = Instant::now();
+        client.set_opt_out(retryable_opt_out(&format!("s{at}@example.com"))).await.unwrap();
+        assert!(began.elapsed() >= DELAY, "I9 is violated: an append did not wait for its sync");
     }
-    // Attach before the node joins, so that every peer connection is traced from its start.
-    let Some(trace) = Trace::attach(&nodes[1], &dir.path().join("trace")).await else {
-        return;
-    };
-    expect(&nodes[0].run(&["cluster", "init"]), 0);
-    for node in &nodes[1..] {
-        expect(&nodes[0].run(&["cluster", "add", &node.peer]), 0);
+    for _ in 0..2 {
+        transfer_leadership(fast, slow).await;
+        // Let the slow node finish its syncs, so that they cannot delay the vote.
+        client.set_opt_out(retryable_opt_out("last@example.com")).await.unwrap();
+        let election = transfer_leadership(slow, fast).await;
+        assert!(election >= DELAY, "I9 is violated: a vote did not wait for its sync");
     }
-    for node in &nodes {
-        node.until_ready().await;
-    }
-    let mut client = PreferenceServiceClient::new(channel(&nodes[0].client).unwrap());
-    let mut acknowledged = Vec::new();
-    for at in 0..CHANGES {
-        let request = retryable_opt_out(&format!("s{at}@example.com"));
-        let id: uuid::Uuid = request.request_id.parse().unwrap();
-        client.set_opt_out(request).await.unwrap();
-        acknowledged.push(id);
-    }
-    // Transfer leadership between the other two nodes, so that they request the traced node's vote.
-    for to in [2, 0, 2, 0] {
-        let id = nodes[to].id.clone();
-        expect(&nodes[1].run(&["cluster", "transfer-leader", &id]), 0);
-        eventually("the node reports the new leader", || async {
-            let status = nodes[1].status().await?;
-            (status.leader_id == id).then_some(())
-        })
-        .await;
-    }
-    let calls = trace.end();
+    trace.end();
+}
 
-    let mut found = 0;
-    for id in acknowledged {
-        let of_change = exchanges(&calls, |message| {
-            frames::is_raft_message(message, frames::APPEND) && contains(message, id.as_bytes())
-        });
-        // The leader may send an entry more than once.
-        found += of_change.iter().filter(|exchange| exchange.sent.is_some()).count();
-        assert_synced(&calls, &of_change, "an append");
-    }
-    assert!(found >= CHANGES, "only {found} appends were traced");
-    let votes = exchanges(&calls, |message| frames::is_raft_message(message, frames::VOTE));
-    let granted: Vec<Exchange> = votes.into_iter().filter(Exchange::grants).collect();
-    assert!(!granted.is_empty(), "no granted vote was traced");
-    for vote in granted {
-        assert_synced(&calls, &[vote], "a vote");
-    }
+/// Returns the time until `to` has won the election, which excludes its first commit.
+async fn transfer_leadership(from: &Node, to: &Node) -> Duration {
+    let mut client = ClusterServiceClient::new(channel(&from.client).unwrap());
+    let began = Instant::now();
+    let transfer = client.transfer_leader(TransferLeaderRequest { node_id: to.id.clone() });
+    let elected = eventually("the target leads", || async {
+        (to.status().await?.leader_id == to.id).then(|| began.elapsed())
+    });
+    let (transferred, elapsed) = tokio::join!(transfer, elected);
+    transferred.unwrap();
+    elapsed
 }
 
 #[test]
