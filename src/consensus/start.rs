@@ -69,7 +69,6 @@ impl Consensus {
         let (log, files) = (parts.log.clone(), parts.files.clone());
         let entropy = parts.entropy.clone();
         let node_id = parts.identity.node_id;
-        tasks::peer_encryption::load_marker(&parts).map_err(open_error("the data directory"))?;
         let (connectors, site_audit_file) = site_audits::load(&*files);
         let backups = Backups::load(&*files);
         let stamp_keys = STAMPS.load_or_discard(&*files)?;

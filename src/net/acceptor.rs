@@ -1,7 +1,7 @@
 //! Detects TLS on incoming connections and performs the handshake. Connections that send no data
 //! are closed after a timeout.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 use refrain_base::TLS_REQUIRED;
@@ -28,7 +28,7 @@ const TLS_HANDSHAKE_RECORD: u8 = 22;
 #[derive(Clone)]
 pub struct Door {
     tls: Option<Tls>,
-    plain: Arc<dyn Fn() -> bool + Send + Sync>,
+    plain: bool,
 }
 
 #[derive(Clone)]
@@ -44,15 +44,12 @@ impl Door {
     /// certificate, only plaintext connections are accepted.
     pub fn for_clients(certificate: Option<Certificate>, plain: bool) -> Self {
         let plain = plain || certificate.is_none();
-        Self { tls: certificate.map(Tls::Clients), plain: Arc::new(move || plain) }
+        Self { tls: certificate.map(Tls::Clients), plain }
     }
 
-    /// Creates an acceptor for peer connections.
-    ///
-    /// Older versions do not support TLS between peers. Their plaintext connections are accepted
-    /// only while `plain` returns `true`.
-    pub fn for_peers(tls: PeerTls, plain: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self { tls: Some(Tls::Peers(tls)), plain: Arc::new(plain) }
+    /// Creates an acceptor for peer connections, which must use TLS.
+    pub fn for_peers(tls: PeerTls) -> Self {
+        Self { tls: Some(Tls::Peers(tls)), plain: false }
     }
 
     /// Performs the handshake on each incoming connection and yields the results.
@@ -79,7 +76,7 @@ impl Door {
         let connection = match &self.tls {
             Some(Tls::Clients(certificate)) if is_tls => certificate.accept(connection).await?,
             Some(Tls::Peers(tls)) if is_tls => tls.accept(connection).await?,
-            _ if !is_tls && (self.plain)() => connection.while_allowed(Arc::clone(&self.plain)),
+            _ if !is_tls && self.plain => connection,
             None => {
                 return Err(io::Error::other(
                     "the client requested TLS, but this node has no certificate",
@@ -123,27 +120,21 @@ fn tls_required_response(first: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
     use futures::stream;
     use tokio::io::duplex;
 
     use super::*;
 
     #[tokio::test]
-    async fn plaintext_peer_is_disconnected_once_tls_is_required() {
-        let plain = Arc::new(AtomicBool::new(true));
-        let (mut peer, node) = duplex(64);
-        let flag = Arc::clone(&plain);
-        let tls = PeerTls::new(&[[7; 32]]).unwrap();
-        let door = Door::for_peers(tls, move || flag.load(Relaxed));
-        let connection = Connection::new(node, None);
-        let mut accepted = door.let_in(stream::iter([Ok(connection)]));
+    async fn plaintext_peer_is_rejected() {
+        let (mut peer, node) = duplex(1024);
+        let door = Door::for_peers(PeerTls::new(&[[7; 32]]).unwrap());
+        let mut accepted = door.let_in(stream::iter([Ok(Connection::new(node, None))]));
         peer.write_all(b"PRI * HTTP/2.0").await.unwrap();
-        let mut connection = accepted.next().await.unwrap().unwrap();
-        assert_eq!(connection.read_u8().await.unwrap(), b'P');
-        plain.store(false, Relaxed);
-        let error = connection.read_u8().await.unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
+        peer.shutdown().await.unwrap();
+        assert!(accepted.next().await.unwrap().is_err());
+        let mut response = Vec::new();
+        peer.read_to_end(&mut response).await.unwrap();
+        assert!(response.ends_with(TLS_REQUIRED.as_bytes()));
     }
 }

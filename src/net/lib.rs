@@ -54,8 +54,6 @@ struct ServerState {
     encrypted: bool,
     /// The names and expiry of the client's certificate.
     certificate: Option<Arc<Shown>>,
-    /// If set, reads fail once this predicate returns `false`.
-    allowed: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
     /// Bytes that were read ahead for protocol detection. The next read returns them first.
     peeked: Vec<u8>,
     authority_rewriter: authority_rewriter::AuthorityRewriter,
@@ -105,12 +103,6 @@ impl Connection {
         self
     }
 
-    /// Makes reads fail once `allowed` returns `false`.
-    fn while_allowed(mut self, allowed: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
-        self.server.allowed = Some(allowed);
-        self
-    }
-
     /// Returns the first bytes of the connection without consuming them. Fails if the connection
     /// closes before sending any data.
     async fn peek(&mut self) -> io::Result<Vec<u8>> {
@@ -144,13 +136,6 @@ impl AsyncRead for Connection {
         cx: &mut task::Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> task::Poll<io::Result<()>> {
-        if self.server.allowed.as_ref().is_some_and(|allowed| !allowed()) {
-            let message = "this port requires TLS";
-            return task::Poll::Ready(Err(io::Error::new(
-                io::ErrorKind::ConnectionAborted,
-                message,
-            )));
-        }
         let before = buf.filled().len();
         let read = if self.read_peeked(buf) {
             task::Poll::Ready(Ok(()))

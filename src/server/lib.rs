@@ -123,9 +123,6 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let peer_keys = encryption::listed_keys(config.peer_key_file.as_deref(), &keys.secret)?;
     let link_keys = encryption::listed_keys(config.link_key_file.as_deref(), &keys.secret)?;
     let peers = encryption::peers(&peer_keys)?;
-    let only_encrypted = Arc::new(AtomicBool::new(false));
-    let is_required = Arc::clone(&only_encrypted);
-    let plain = move || !is_required.load(Ordering::Relaxed);
     deps.disk.persist_identity()?;
     let client_address = deps.client_listener.address;
     let peer_address = deps.peer_listener.address;
@@ -137,8 +134,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         log: deps.disk.log,
         files: Arc::clone(&deps.disk.files),
         space: deps.disk.space,
-        connector: peers.clone().connector(deps.connector, plain.clone()),
-        require_encryption: only_encrypted,
+        connector: peers.clone().connector(deps.connector),
         certificate: certificate.clone(),
         clock: Arc::clone(&deps.clock),
         entropy: Arc::clone(&deps.entropy),
@@ -199,7 +195,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         meters,
         clients: acceptor.let_in(deps.client_listener.incoming()),
         public,
-        peers: Door::for_peers(peers, plain).let_in(deps.peer_listener.incoming()),
+        peers: Door::for_peers(peers).let_in(deps.peer_listener.incoming()),
         certificate,
         bootstrap: (!config.join).then(|| bootstrap_delay(peer_address)),
         drain: drain.clone(),

@@ -11,7 +11,7 @@ pub mod usage;
 pub mod write_queue;
 
 use std::io;
-use std::sync::{Arc, Mutex, atomic::AtomicBool};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::{Raft, async_runtime::WatchReceiver as _};
@@ -69,9 +69,6 @@ pub struct Parts {
     pub space: Arc<DiskSpace>,
     /// Opens connections to the other nodes.
     pub connector: Connector,
-    /// Whether to reject unencrypted peer connections. This crate sets the flag, and the connection
-    /// layer enforces it.
-    pub require_encryption: Arc<AtomicBool>,
     /// The TLS certificate presented to clients, if any.
     pub certificate: Option<Certificate>,
     pub clock: Arc<dyn Clock>,

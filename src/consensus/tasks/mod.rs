@@ -12,7 +12,6 @@ mod leader;
 mod leader_changes;
 mod log_ring;
 mod minimum_level;
-pub mod peer_encryption;
 mod poll_results;
 pub mod recovery;
 pub mod removal;
@@ -57,7 +56,6 @@ pub fn spawn(
         compaction::backfill_journal(core.clone()).boxed(),
         signing::renew(core.clone(), |core| &core.stamp_keys).boxed(),
         signing::renew(core.clone(), |core| &core.journal_keys).boxed(),
-        peer_encryption::enforce(core.clone()).boxed(),
         log_ring::enable(core.clone()).boxed(),
         poll_results::save(core.clone()).boxed(),
         crate::status::log_alarms(core.clone()).boxed(),

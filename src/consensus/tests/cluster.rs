@@ -133,7 +133,6 @@ impl Node {
             files: Arc::new(files.clone()),
             space: Arc::new(DiskSpace::new(Arc::new(files.clone()), None)),
             connector,
-            require_encryption: Arc::default(),
             certificate: None,
             clock: Arc::new(clock.clone()),
             entropy: Arc::new(SystemEntropy),

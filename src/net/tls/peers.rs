@@ -89,16 +89,9 @@ impl PeerTls {
     }
 
     /// Wraps `connector` with peer TLS, trying each secret in order.
-    ///
-    /// Older versions do not support TLS between peers. While `plain` returns `true`, the connector
-    /// falls back to plaintext for such peers.
-    pub fn connector(
-        self,
-        connector: Connector,
-        plain: impl Fn() -> bool + Clone + Send + Sync + 'static,
-    ) -> Connector {
+    pub fn connector(self, connector: Connector) -> Connector {
         Connector::new(move |address| {
-            let (this, connector, plain) = (self.clone(), connector.clone(), plain.clone());
+            let (this, connector) = (self.clone(), connector.clone());
             async move {
                 let mut last_error = None;
                 for (name, config) in this.clients.iter() {
@@ -107,7 +100,6 @@ impl PeerTls {
                     match encrypted.await {
                         Ok(encrypted) => return Ok(encrypted),
                         Err(error) if speaks_tls(&error) => last_error = Some(error),
-                        Err(_) if plain() => return connector.connect(address).await,
                         Err(error) => return Err(error),
                     }
                 }

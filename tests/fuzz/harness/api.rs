@@ -86,7 +86,6 @@ async fn service() -> Service {
         files: Arc::new(files.clone()),
         space: Arc::new(DiskSpace::new(Arc::new(files), None)),
         connector: Connector::tcp(),
-        require_encryption: Arc::default(),
         certificate: None,
         clock: clock.clone(),
         entropy: Arc::new(entropy),

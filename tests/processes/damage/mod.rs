@@ -95,11 +95,7 @@ const KINDS: [(&str, Expected, &str); 23] = [
         Expected::Either("journal/evidence/"),
         "replay repairs evidence after the snapshot",
     ),
-    (
-        "encrypted_peers",
-        Expected::Repair,
-        "only its presence matters, and the state records the same fact",
-    ),
+    (Expected::Repair, "only its presence matters, and the state records the same fact"),
     ("stamp_secrets", Expected::Repair, "a new key replaces it"),
     ("journal_secrets", Expected::Repair, "a new key replaces it"),
     (
