@@ -75,8 +75,6 @@ pub const REQUESTS_PER_ROUND_TRIP: u32 = 8;
 pub const MAX_PIPELINED_REQUESTS: usize = 32;
 /// Minimum time for which a measured round trip counts toward the estimate.
 pub const ROUND_TRIP_WINDOW: Duration = Duration::from_secs(60);
-/// Interval at which a node checks whether a member that lacks the `Pipe` call has been upgraded.
-pub const PIPE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for the reply to a keepalive ping, after which the connection is closed.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// Upper bound on the ping timeout of a dedicated connection over a slow link.

@@ -225,8 +225,6 @@ fn differing_values(nodes: &[&Member], property: impl Fn(&Member) -> String) -> 
     for node in nodes {
         nodes_by_value.entry(property(node)).or_default().push(&node.node_id);
     }
-    // Ignore empty values, which come from older versions that do not report the property.
-    nodes_by_value.remove("");
     (nodes_by_value.len() > 1).then(|| {
         let each = nodes_by_value.iter();
         let each = each.map(|(value, node_ids)| format!("{value} on {}", node_ids.join(", ")));

@@ -207,8 +207,7 @@ fn member(member: Member) -> v1::Member {
         value: setting.value,
         own: setting.own,
     });
-    // Nodes that run an older version do not report their clock, so 0 means unknown.
-    let clock = (report.clock_ms > 0).then(|| responses::timestamp(Millis(report.clock_ms)));
+    let clock = Some(responses::timestamp(Millis(report.clock_ms)));
     v1::Member {
         reachable: true,
         health: Some(v1::Health { ready: report.ready, reason: report.health }),

@@ -80,8 +80,7 @@ impl Api {
     ) -> Result<v1::ListGatesResponse, Failure> {
         let administration = self.authority().administration(&call.caller)?;
         let statuses = administration.gate_statuses(call.deadline.step()).await;
-        // A leader that runs an older version cannot report gate statuses. Return the list without
-        // them instead of failing.
+        // The list is useful without the statuses, which a change of leader can interrupt.
         let statuses = statuses.unwrap_or_else(|why| {
             tracing::debug!(%why, "cannot get gate statuses from the leader");
             HashMap::new()

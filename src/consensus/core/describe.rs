@@ -87,8 +87,6 @@ impl Core {
         let clocks: Vec<(Millis, DescribeReply)> = results
             .into_iter()
             .flatten()
-            // Older versions do not report their clock.
-            .filter(|(node, _)| node.clock_ms > 0)
             .map(|(node, read_at)| (add_elapsed(Millis(node.clock_ms), now - read_at), node))
             .collect();
         if clocks.is_empty() && self.has_other_voters() {

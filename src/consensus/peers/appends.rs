@@ -181,7 +181,7 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
                 && command_bytes(&request) < BULK_BYTES
                 && self.link.cadence.interval().is_some()
             {
-                self.pipeline = self.link.pipe.idle.take_if(|stream| stream.is_concurrent);
+                self.pipeline = self.link.pipe.idle.take();
             }
             if self.pipeline.is_some() {
                 let started_at = Instant::now();

@@ -8,15 +8,15 @@ use bytes::Bytes;
 use refrain_proto::peer::{
     PipeReply, PipeRequest, RaftMessage, ReadIndexReply, ReadIndexRequest, pipe_reply, pipe_request,
 };
-use tokio::{sync::mpsc, time::Instant};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use super::{Client, Peers};
-use crate::limits::{MAX_PIPELINED_REQUESTS, PIPE_RETRY_INTERVAL};
+use crate::limits::MAX_PIPELINED_REQUESTS;
 
-/// Response metadata of a member that handles a stream's requests concurrently. Older versions
-/// would sync each pipelined append separately.
+/// Response metadata of a member that handles a stream's requests concurrently. A leader at
+/// `854bb6ff` pipelines its appends only if it receives this.
 pub const CONCURRENT: &str = "refrain-concurrent-requests";
 
 pub struct Pipe {
@@ -25,13 +25,9 @@ pub struct Pipe {
     /// The stream, while it is open and idle. A call takes it and puts it back after the reply, so
     /// a canceled call closes the stream instead of leaving its reply to the next call.
     pub(super) idle: Option<OpenStream>,
-    /// The time until which unary calls are used, because the member runs an older version.
-    unary_until: Option<Instant>,
 }
 
 pub(super) struct OpenStream {
-    /// See [`CONCURRENT`].
-    pub is_concurrent: bool,
     requests: mpsc::Sender<PipeRequest>,
     // The mutex is never locked. It only makes the type `Sync`, which openraft requires.
     replies: tokio::sync::Mutex<Streaming<PipeReply>>,
@@ -39,7 +35,7 @@ pub(super) struct OpenStream {
 
 impl Pipe {
     pub fn new(peers: &Peers, address: &str) -> Self {
-        Self { peers: peers.clone(), address: address.to_owned(), idle: None, unary_until: None }
+        Self { peers: peers.clone(), address: address.to_owned(), idle: None }
     }
 
     pub fn address(&self) -> &str {
@@ -48,10 +44,9 @@ impl Pipe {
 
     /// Sends a Raft request, and returns the payload of the reply.
     pub async fn raft(&mut self, message: RaftMessage) -> Result<Bytes, Status> {
-        match self.exchange(pipe_request::Request::Raft(message.clone())).await? {
-            Some(pipe_reply::Reply::Raft(reply)) => Ok(reply.payload),
-            Some(_) => Err(mismatch()),
-            None => Ok(Box::pin(self.client()?.raft(message)).await?.into_inner().payload),
+        match self.exchange(pipe_request::Request::Raft(message)).await? {
+            pipe_reply::Reply::Raft(reply) => Ok(reply.payload),
+            pipe_reply::Reply::ReadIndex(_) => Err(mismatch()),
         }
     }
 
@@ -59,10 +54,9 @@ impl Pipe {
         &mut self,
         request: ReadIndexRequest,
     ) -> Result<ReadIndexReply, Status> {
-        match self.exchange(pipe_request::Request::ReadIndex(request.clone())).await? {
-            Some(pipe_reply::Reply::ReadIndex(reply)) => Ok(reply),
-            Some(_) => Err(mismatch()),
-            None => Ok(Box::pin(self.client()?.read_index(request)).await?.into_inner()),
+        match self.exchange(pipe_request::Request::ReadIndex(request)).await? {
+            pipe_reply::Reply::ReadIndex(reply) => Ok(reply),
+            pipe_reply::Reply::Raft(_) => Err(mismatch()),
         }
     }
 
@@ -71,15 +65,12 @@ impl Pipe {
         client.map_err(|error| Status::unavailable(error.to_string()))
     }
 
-    /// Sends a request on the stream. Returns `None` if the member does not support streams.
+    /// Sends a request on the stream.
     async fn exchange(
         &mut self,
         request: pipe_request::Request,
-    ) -> Result<Option<pipe_reply::Reply>, Status> {
+    ) -> Result<pipe_reply::Reply, Status> {
         self.peers.count_exchange();
-        if self.unary_until.is_some_and(|until| Instant::now() < until) {
-            return Ok(None);
-        }
         let request = PipeRequest { request: Some(request) };
         if let Some(mut stream) = self.idle.take()
             && stream.requests.try_send(request.clone()).is_ok()
@@ -87,7 +78,7 @@ impl Pipe {
             match stream.reply().await {
                 Ok(reply) => {
                     self.idle = Some(stream);
-                    return Ok(Some(reply));
+                    return Ok(reply);
                 }
                 Err(status) if status.code() == Code::FailedPrecondition => return Err(status),
                 // The stream may have broken while it was idle. Every request is idempotent, so
@@ -98,25 +89,14 @@ impl Pipe {
         Box::pin(self.open(request)).await
     }
 
-    async fn open(&mut self, first: PipeRequest) -> Result<Option<pipe_reply::Reply>, Status> {
+    async fn open(&mut self, first: PipeRequest) -> Result<pipe_reply::Reply, Status> {
         let (requests, outbox) = mpsc::channel(MAX_PIPELINED_REQUESTS);
         requests.try_send(first).map_err(|_| closed())?;
-        let response = match self.client()?.pipe(ReceiverStream::new(outbox)).await {
-            Ok(response) => response,
-            Err(status) if status.code() == Code::Unimplemented => {
-                self.unary_until = Some(Instant::now() + PIPE_RETRY_INTERVAL);
-                return Ok(None);
-            }
-            Err(status) => return Err(status),
-        };
-        let mut stream = OpenStream {
-            is_concurrent: response.metadata().contains_key(CONCURRENT),
-            requests,
-            replies: response.into_inner().into(),
-        };
+        let response = self.client()?.pipe(ReceiverStream::new(outbox)).await?;
+        let mut stream = OpenStream { requests, replies: response.into_inner().into() };
         let reply = stream.reply().await?;
         self.idle = Some(stream);
-        Ok(Some(reply))
+        Ok(reply)
     }
 }
 

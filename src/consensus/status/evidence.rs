@@ -5,11 +5,8 @@ use refrain_proto::peer::DescribeReply;
 
 use super::Member;
 
-/// Returns whether `node` has the wrapping key `key`. Older versions do not report their keys, so a
-/// node that reports none is assumed to have only the keys that it created.
 pub fn has_key(node: &DescribeReply, key: WrappingId) -> bool {
-    let mut held = node.wrapping_keys.iter();
-    held.any(|id| id[..] == key.0) || node.wrapping_keys.is_empty() && node.node_id == key.node_id()
+    node.wrapping_keys.iter().any(|id| id[..] == key.0)
 }
 
 /// Sets each member's `unreplicated_evidence`, and flags the members that have not finished an

@@ -28,7 +28,6 @@ const LAST: u64 = 200;
 /// A member that replies to `ReadIndex` with the request's term as the index.
 #[derive(Default)]
 struct Member {
-    is_older_version: bool,
     stream_calls: AtomicUsize,
     holding: Notify,
     release: Notify,
@@ -55,16 +54,7 @@ impl Member {
         self: Arc<Self>,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Infallible> {
-        if request.uri().path().ends_with("/ReadIndex") {
-            let unary = service_fn(|request: Request<ReadIndexRequest>| async move {
-                Ok(Response::new(echo(request.get_ref())))
-            });
-            return Ok(Grpc::new(ProstCodec::default()).unary(unary, request).await);
-        }
         self.stream_calls.fetch_add(1, Ordering::Relaxed);
-        if self.is_older_version {
-            return Ok(Status::unimplemented("").into_http());
-        }
         let streaming = service_fn(move |request: Request<Streaming<PipeRequest>>| {
             let (member, mut requests) = (Arc::clone(&self), request.into_inner());
             let replies = async_stream::stream! {
@@ -121,14 +111,4 @@ async fn reply_to_canceled_request_is_not_given_to_the_next() {
         () = member.holding.notified() => member.release.notify_one(),
     }
     assert_echoes(&mut pipe, 2).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn older_member_receives_unary_calls() {
-    let member = Arc::new(Member { is_older_version: true, ..Member::default() });
-    let (mut pipe, _node) = member.start().await;
-    for term in 1..4 {
-        assert_echoes(&mut pipe, term).await;
-    }
-    assert_eq!(member.stream_calls(), 1);
 }
