@@ -17,7 +17,7 @@ use refrain_auth::{
 use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
-    Body, CommandOutcome, EncodedProposal, Evidence, Feature, Millis, Namespace, PreferenceWrite,
+    Body, CommandOutcome, EncodedProposal, Evidence, Millis, Namespace, PreferenceWrite,
     ProcessingReport, Proposal, PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer,
     ServiceName, SharedTable, State, SubjectToken, Token, TokenSettings, Violations,
 };
@@ -265,11 +265,6 @@ impl Authority {
     /// digest to [`Self::write_until`].
     pub fn token_settings(&self, namespace: &Namespace) -> TokenSettings {
         self.consensus.with_state(|state| state.token_settings(namespace))
-    }
-
-    /// Returns whether a rule is in effect according to the local state, which may be stale.
-    pub fn supports(&self, feature: Feature) -> bool {
-        self.consensus.with_state(|state| state.supports(feature))
     }
 
     /// Returns the local purpose registry. It may be stale, so use it to resolve names but never to

@@ -123,8 +123,6 @@ pub const MAX_SEALED_EVIDENCE_BYTES: usize = 5_632;
 /// Maximum number of stored evidence keys. At the limit, opt-ins fail with `EVIDENCE_FULL`;
 /// opt-outs are unaffected.
 pub const MAX_EVIDENCE_KEYS: u64 = 1 << 40;
-/// Maximum number of stored evidence keys below feature level 18.
-pub const MAX_LEGACY_EVIDENCE_KEYS: u64 = 1 << 24;
 /// Maximum number of events whose evidence can be erased in one request. The response reports how
 /// many events still have evidence.
 pub const MAX_ERASURES_PER_REQUEST: usize = 1_024;
@@ -156,8 +154,7 @@ pub const MAX_LISTED_IMPORTS: usize = 5;
 /// platform, in days. The interval is set by law.
 pub const DROP_CYCLE_DAYS: i64 = 30;
 /// Maximum number of imported opt-out lists in a namespace. A list without entries or links does
-/// not count. Below feature level 13 it does, and so do the lists of the parent and the children.
-/// Error: `REGISTRY_FULL`.
+/// not count. Error: `REGISTRY_FULL`.
 pub const MAX_LISTS_PER_NAMESPACE: usize = 256;
 /// Maximum number of imports tracked for each imported list. Further imports into the list cannot
 /// be undone.
@@ -224,7 +221,7 @@ pub const MAX_CHILD_NAMESPACES: usize = 64;
 pub const MAX_NAMESPACES: usize = 10_000;
 /// Maximum number of slots in a cluster. Each namespace uses one slot, even after it is removed.
 /// Each list uses one in its namespace, one in each child namespace and at most one in the parent.
-/// From feature level 13, a list without entries or links frees its slots. Error: `REGISTRY_FULL`.
+/// A list without entries or links frees its slots. Error: `REGISTRY_FULL`.
 pub const MAX_SLOTS: usize = 65_536;
 /// Maximum number of purposes covered by a browser opt-out signal, such as Global Privacy Control.
 /// Error: `TOO_MANY_PURPOSES`.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use refrain_domain::{EncodedProposal, Feature, unpack};
+use refrain_domain::{EncodedProposal, unpack};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},
@@ -31,7 +31,7 @@ impl Core {
         proposal: &EncodedProposal,
         deadline: Instant,
     ) -> Option<Outcome> {
-        if !proposal.body().can_share_entry() || !self.supports(Feature::PackedEntries) {
+        if !proposal.body().can_share_entry() {
             return None;
         }
         let (outcome, receiver) = oneshot::channel();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use openraft::errors::RaftError;
 use openraft::raft::linearizable_read::LinearizerOption;
-use refrain_domain::{Feature, Millis};
+use refrain_domain::Millis;
 use refrain_proto::peer::ReadIndexRequest;
 use refrain_telemetry::traces;
 use tokio::sync::mpsc;
@@ -147,12 +147,7 @@ impl Core {
         if self.loss_detector.has_lost_log() {
             return Err(Unavailable::Recovering);
         }
-        let leadership = if self.supports(Feature::QuorumChecks) {
-            LeaderState::current(&self.raft).await?
-        } else {
-            None
-        };
-        let index = match leadership {
+        let index = match LeaderState::current(&self.raft).await? {
             Some(leadership) if quorum.confirm(&leadership).await => leadership.committed,
             Some(_) => return Err(Unavailable::NoQuorum),
             None => self.confirm_by_heartbeats().await?,
@@ -162,9 +157,8 @@ impl Core {
 
     /// Confirms leadership with openraft's heartbeats, and returns the read index.
     ///
-    /// This is the fallback when members run older versions, or when the leader has not yet
-    /// committed an entry in its term. In the latter case, the index is that of the term's first
-    /// entry, and readers wait until it is applied.
+    /// This is the fallback when the leader has not yet committed an entry in its term. The index
+    /// is that of the term's first entry, and readers wait until it is applied.
     async fn confirm_by_heartbeats(&self) -> Result<u64, Unavailable> {
         // Set the maximum age to zero, so that openraft counts only acknowledgments of heartbeats
         // sent after this call. This disables lease-based reads.

@@ -8,7 +8,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse};
 use openraft::storage::Snapshot;
 use refrain_base::off_thread;
-use refrain_domain::{EncodedProposal, Feature, NodeId, Principal, encode_reply, pack, unpack};
+use refrain_domain::{EncodedProposal, NodeId, Principal, encode_reply, pack, unpack};
 use refrain_proto::{
     peer::{
         AdministerReply, AdministerRequest, DescribeReply, DescribeRequest, Envelope,
@@ -450,10 +450,7 @@ impl Peer for PeerService {
         let FetchWrappingKeysRequest { envelope, ids } = request.into_inner();
         self.check_member(envelope).await?;
         let mut keys = self.0.held_keys();
-        // Share keys only at feature level 9 or higher. At lower levels, peers may be
-        // unauthenticated.
-        let shared = self.0.supports(Feature::KeyReplication);
-        keys.retain(|key| shared && ids.iter().any(|id| id[..] == key.id().0));
+        keys.retain(|key| ids.iter().any(|id| id[..] == key.id().0));
         let keys = keys.iter().map(replication::to_wire).collect();
         Ok(Response::new(FetchWrappingKeysReply { keys }))
     }

@@ -164,6 +164,7 @@ impl Consensus {
         if core.cluster_id().is_none() && core.parts.log.ends().last.is_some() {
             core.assign_cluster_id().map_err(|e| StartError::Raft(e.to_string()))?;
         }
+        core.parts.log.enable_ring();
         let tasks = tasks::spawn(&core, waiting, writes, leader_notifier);
         Ok(Self { core, tasks: Arc::new(Mutex::new(tasks)) })
     }

@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, join};
 use openraft::errors::{ClientWriteError, RaftError};
 use refrain_domain::{
     Body, CommandOutcome, EncodedProposal, ImportChunk, PreferenceWrite, Proposal, RegisteredGate,
-    Rejection, decode_reply, pack,
+    decode_reply, pack,
 };
 use refrain_proto::peer::{ProposeRequest, propose_reply};
 use refrain_telemetry::traces;
@@ -22,7 +22,7 @@ use super::core::{Core, write_queue::AckLevel};
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
 use super::raft::types::{EncodedCommand, LogId, Peer, term_and_index};
-use crate::limits::{HANDOVER_TIMEOUT, IMPORT_GAP_TIMEOUT, LEADER_RETRY_DELAY, READ_ROUND_TIMEOUT};
+use crate::limits::{HANDOVER_TIMEOUT, IMPORT_GAP_TIMEOUT, LEADER_RETRY_DELAY};
 
 impl Core {
     /// Commits and applies a proposal, and returns its outcome.
@@ -106,9 +106,6 @@ impl Core {
         // This node derived the subject tokens with its own token key. If that key is wrong, the
         // opt-out would be stored under tokens that no check uses, so fail the write.
         self.ensure_state_valid().map_err(WriteError::not_applied)?;
-        // Check the feature level here as well as on the leader. A leader that runs an older
-        // version would silently ignore unknown fields.
-        self.check_level(proposal.body()).await?;
         if let Some(outcome) = self.try_packed(ack_level, proposal, deadline).await {
             return outcome;
         }
@@ -219,10 +216,8 @@ impl Core {
         if !self.clocks.has_median() && self.has_other_voters() {
             Box::pin(self.poll_peers()).await;
         }
-        // The commands of a pack were admitted at the cluster's feature level, which only rises.
         if let Some(first) = proposals.first() {
             self.ensure_can_propose(first.body()).map_err(WriteError::not_applied)?;
-            self.check_level(first.body()).await?;
         }
         let started_at = Instant::now();
         let mut now = self.now();
@@ -253,28 +248,6 @@ impl Core {
             Err(RaftError::APIError(_)) => Err(WriteError::unknown(Unavailable::LeaderLost)),
             Err(RaftError::Fatal(_)) => Err(WriteError::unknown(Unavailable::StorageFailed)),
         }
-    }
-
-    /// Rejects a command that requires a higher feature level than the cluster has enabled. Members
-    /// that run different versions could apply such a command differently.
-    async fn check_level(&self, body: &Body) -> Result<(), WriteError> {
-        let Some(feature) = body.required_feature() else {
-            return Ok(());
-        };
-        let is_enabled = || self.supports(feature);
-        if is_enabled() {
-            return Ok(());
-        }
-        // This node may not have applied the level yet.
-        let read = Box::pin(self.read(Instant::now() + READ_ROUND_TIMEOUT));
-        read.await.map_err(|cause| match cause {
-            Unavailable::Deadline => WriteError::not_applied(Unavailable::NoQuorum),
-            cause => WriteError::not_applied(cause),
-        })?;
-        if is_enabled() {
-            return Ok(());
-        }
-        Err(WriteError::Rejected(Rejection::FeatureLevelNeeded { needed: feature.level() }))
     }
 
     /// Boxed to keep the future of a write on the leader small.

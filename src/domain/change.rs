@@ -5,7 +5,6 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
-use super::feature::Feature;
 use super::identifier_types::{TypeSettings, format_list, parse_list};
 use super::ids::{EventId, Millis, RequestId, Revision};
 use super::names::{IdentifierType, Namespace, Principal, PurposeName, ServiceName};
@@ -98,10 +97,6 @@ impl NamespaceSettings {
         self.gpc_purposes.is_empty() && !self.has_non_gpc_settings()
     }
 
-    fn has_non_gpc_settings(&self) -> bool {
-        self.required_feature().is_some()
-    }
-
     /// Validates the update, using only the checks that do not depend on the registry.
     pub fn validate(&self) -> Result<(), Rejection> {
         let Self {
@@ -137,8 +132,9 @@ impl NamespaceSettings {
         Err(Rejection::NamespaceSettingsInvalid { why })
     }
 
-    /// Returns the newest feature that these settings need.
-    pub fn required_feature(&self) -> Option<Feature> {
+    /// Returns whether the update names any setting other than `gpc_purposes`. This also selects
+    /// the encoding of its event.
+    pub fn has_non_gpc_settings(&self) -> bool {
         let Self {
             linked_types,
             ask_again_after_days,
@@ -150,19 +146,13 @@ impl NamespaceSettings {
             namespace: _,
             gpc_purposes: _,
         } = self;
-        if family_purposes.0.is_some() {
-            Some(Feature::FamilyPurposes)
-        } else if devices_inherit.is_some() {
-            Some(Feature::Devices)
-        } else if !types.is_empty() {
-            Some(Feature::IdentifierTypes)
-        } else if phone_country.is_some() {
-            Some(Feature::AlternateTokens)
-        } else if !linked_types.is_empty() || ask_again_after_days.is_some() || parent.is_some() {
-            Some(Feature::NamespaceSettings)
-        } else {
-            None
-        }
+        !linked_types.is_empty()
+            || ask_again_after_days.is_some()
+            || parent.is_some()
+            || phone_country.is_some()
+            || !types.is_empty()
+            || family_purposes.0.is_some()
+            || devices_inherit.is_some()
     }
 }
 
@@ -376,18 +366,6 @@ impl SchemaFloor {
     }
 }
 
-impl Propose {
-    /// Returns the newest feature that the change or its reason needs.
-    pub(super) fn required_feature(&self) -> Option<Feature> {
-        let for_reason = (!self.reason.is_empty()).then_some(Feature::DetailedEvents);
-        self.change
-            .required_feature()
-            .into_iter()
-            .chain(for_reason)
-            .max_by_key(|feature| feature.level())
-    }
-}
-
 impl ProposedChange {
     /// Returns the parent that a change of settings names.
     pub fn parent(&self) -> Option<&Parent> {
@@ -409,22 +387,6 @@ impl ProposedChange {
             Self::Purpose(_) | Self::SchemaFloor(_) | Self::Settings(_) | Self::UndoImport(_) => {
                 None
             }
-        }
-    }
-
-    fn required_feature(&self) -> Option<Feature> {
-        match self {
-            Self::Purpose(purpose) => purpose.required_feature(),
-            Self::Settings(settings) => settings.required_feature(),
-            Self::Unlink(unlink) if unlink.mark.is_some() || !unlink.shared.is_empty() => {
-                Some(Feature::Marks)
-            }
-            Self::Unlink(unlink) if unlink.keep_opt_outs || unlink.together => {
-                Some(Feature::Inheritance)
-            }
-            Self::Unlink(_) => Some(Feature::LinkedIdentifiers),
-            Self::UndoImport(_) => Some(Feature::Lists),
-            Self::Override(_) | Self::SchemaFloor(_) => None,
         }
     }
 

@@ -72,7 +72,7 @@ pub use evidence::{
     WRAPPING_RANDOM_BYTES, WrappedKey, WrappingId,
 };
 pub use evidence_access::{ExportEvidenceKeys, ReadEvidence};
-pub use feature::{FEATURE_LEVEL, Feature, MIN_SERVED_LEVEL, pending_features};
+pub use feature::{FEATURE_LEVEL, Feature, MIN_SERVED_LEVEL, pending_levels};
 pub use gate::{ChangeGates, RegisteredGate, Subscription};
 pub use identifier_types::{
     Mistake, MistakeKind, TypeAlias, TypeLabel, TypeRules, TypeSettings, hashed_type, is_similar,

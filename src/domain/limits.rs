@@ -69,6 +69,8 @@ pub const VIOLATION_SAMPLES: usize = 64;
 /// Maximum number of subjects listed in one violation event before feature level 7, when events
 /// contained only a sample.
 pub const LEGACY_VIOLATION_SAMPLES: usize = 4;
+/// Maximum number of stored evidence keys below feature level 18.
+pub const MAX_LEGACY_EVIDENCE_KEYS: u64 = 1 << 24;
 /// Number of recent anomaly events that can be listed.
 pub const ANOMALIES_LISTED: usize = 10_000;
 /// An import is considered finished after this many milliseconds without a new row.

@@ -153,24 +153,18 @@ pub struct Sample {
 impl Violations {
     /// Merges `more` into this group. Both groups must have the same service, purpose and kind.
     ///
-    /// If `list_all` is set, every subject is kept. Otherwise, only a sample is kept. Returns
-    /// `None` after a successful merge. If keeping every subject would exceed the limit for one
-    /// event, nothing is merged and `more` is returned.
-    pub fn merge(&mut self, more: Self, list_all: bool) -> Option<Self> {
+    /// Returns `None` after a successful merge. If keeping every subject would exceed the limit for
+    /// one event, nothing is merged and `more` is returned.
+    pub fn merge(&mut self, more: Self) -> Option<Self> {
         let known = self.samples.len();
         let new = more.samples.iter();
         let new =
             new.filter(|sample| !self.samples.iter().any(|known| known.token == sample.token));
         let new: Vec<Sample> = new.cloned().collect();
-        if list_all && known + new.len() > limits::VIOLATION_SAMPLES {
+        if known + new.len() > limits::VIOLATION_SAMPLES {
             return Some(more);
         }
-        let capacity = if list_all {
-            new.len()
-        } else {
-            limits::LEGACY_VIOLATION_SAMPLES.saturating_sub(known)
-        };
-        self.samples.extend(new.into_iter().take(capacity));
+        self.samples.extend(new);
         self.count = self.count.saturating_add(more.count);
         self.first_at = self.first_at.min(more.first_at);
         self.last_at = self.last_at.max(more.last_at);

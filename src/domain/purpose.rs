@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::feature::Feature;
 use super::ids::{Millis, Revision};
 use super::names::{IdentifierType, PurposeName};
 use super::region::Region;
@@ -111,31 +110,6 @@ impl Purpose {
             return Ok(());
         };
         Err(Rejection::PurposeInvalid { why })
-    }
-
-    /// Returns the feature that is needed to register this definition.
-    pub fn required_feature(&self) -> Option<Feature> {
-        let Self {
-            also_denied_by,
-            regions,
-            consent_text,
-            deciding_type,
-            name: _,
-            description: _,
-            default_deny: _,
-            essential: _,
-            schema_version: _,
-            since: _,
-            since_at: _,
-            former_names: _,
-            removed: _,
-            consent_since: _,
-        } = self;
-        if deciding_type.is_some() {
-            return Some(Feature::DecidingTypes);
-        }
-        let basic = also_denied_by.is_empty() && regions.is_empty() && consent_text.is_empty();
-        (!basic).then_some(Feature::PurposeSettings)
     }
 
     /// Returns whether a person without a recorded preference is denied in `region`.

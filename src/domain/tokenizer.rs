@@ -73,7 +73,6 @@ impl<'a> From<&'a Self> for IdentifierRef<'a> {
 
 /// The replicated settings that determine the tokens of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each flag stands for a feature level")]
 pub struct TokenSettings {
     pub namespace: Namespace,
     /// The index by which the tokens of a child refer to this namespace, if the namespace exists.
@@ -85,14 +84,6 @@ pub struct TokenSettings {
     pub types: TypeRules,
     /// The child namespaces and their phone countries, sorted by name.
     pub children: Vec<(Namespace, Option<Region>)>,
-    /// Whether an identifier can have tokens with different roles (feature level 4).
-    pub has_roles: bool,
-    /// Whether identifiers are also linked in child namespaces (feature level 9).
-    pub links_children: bool,
-    /// Whether the state machine verifies the digest (feature level 13).
-    pub is_verified: bool,
-    /// Whether related namespaces share their links (feature level 17).
-    pub shares_links: bool,
 }
 
 impl TokenSettings {

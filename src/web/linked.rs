@@ -16,8 +16,7 @@ pub type Denials = Vec<(SubjectToken, Vec<String>)>;
 
 /// Returns whether a namespace has children, in which its opt-ins revoke nothing.
 pub fn opt_in_skips_children(api: &Api, namespace: &Namespace) -> bool {
-    let settings = api.authority().token_settings(namespace);
-    settings.shares_links && !settings.children.is_empty()
+    !api.authority().token_settings(namespace).children.is_empty()
 }
 
 pub async fn denials(

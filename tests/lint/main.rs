@@ -55,6 +55,14 @@ fn every_channel_is_bounded() {
 }
 
 #[test]
+fn only_domain_tests_replay_features() {
+    let features = rules::replay_features(&read("src/domain/feature.rs").unwrap());
+    assert!(!features.is_empty(), "no features found");
+    let files = rust_files();
+    assert_no_violations(files.iter().flat_map(|file| rules::check_features(file, &features)));
+}
+
+#[test]
 fn proto_declarations_have_comments() {
     let mut files = files();
     files.retain(|file| file.path.starts_with("proto/") && has_extension(&file.path, "proto"));

@@ -1,5 +1,5 @@
-//! Lints for Rust files: file and type names, comment width, wall clock access and unbounded
-//! channels.
+//! Lints for Rust files: file and type names, comment width, wall clock access, unbounded
+//! channels and tests of old feature levels.
 
 use crate::source::{File, Token, tokens};
 
@@ -101,6 +101,27 @@ pub fn check_channels(file: &File) -> Vec<String> {
         .collect()
 }
 
+/// Returns the features of `MIN_SERVED_LEVEL` and lower, given the text of `feature.rs`.
+pub fn replay_features(table: &str) -> Vec<String> {
+    let tokens = tokens(table);
+    let level = |token: &Token| token.text.parse::<u32>().ok();
+    let mut definition = tokens.windows(5).filter(|window| window[0].text == "MIN_SERVED_LEVEL");
+    let served = definition.find_map(|window| level(&window[4])).expect("MIN_SERVED_LEVEL");
+    let rows = tokens.windows(4).filter(|row| row[1].text == "=" && row[3].text == ",");
+    let old = rows.filter(|row| level(&row[2]).is_some_and(|level| level <= served));
+    old.map(|row| row[0].text.clone()).collect()
+}
+
+/// Rejects these features outside the domain crate. A node that serves requests has all of them.
+pub fn check_features(file: &File, features: &[String]) -> Vec<String> {
+    if !file.path.starts_with("src/") || file.path.starts_with("src/domain/") {
+        return Vec::new();
+    }
+    let tokens = tokens(&file.text);
+    let lines = features.iter().flat_map(|name| find_sequence(&tokens, &["Feature", "::", name]));
+    lines.map(|line| format!("{}:{line}: this feature is always in effect", file.path)).collect()
+}
+
 /// Returns the line number of each occurrence of the given token sequence.
 fn find_sequence(tokens: &[Token], pattern: &[&str]) -> Vec<usize> {
     tokens
@@ -139,6 +160,17 @@ mod tests {
         assert!(
             check_tokens(&file("src/feed.rs", "// SystemTime::now()\nInstant::now()")).is_empty()
         );
+    }
+
+    #[test]
+    fn replay_feature_is_reported_outside_domain() {
+        let table = "features! { Old = 19, New = 20, } const MIN_SERVED_LEVEL: u32 = 19;";
+        let features = replay_features(table);
+        assert_eq!(features, ["Old"]);
+        let count = |path, text| check_features(&file(path, text), &features).len();
+        assert_eq!(count("src/api/lib.rs", "state.supports(Feature::Old)"), 1);
+        assert_eq!(count("src/api/lib.rs", "state.supports(Feature::New)"), 0);
+        assert_eq!(count("src/domain/lib.rs", "state.supports(Feature::Old)"), 0);
     }
 
     #[test]

@@ -93,7 +93,7 @@ impl Api {
                 let (permission, deadline) = (Permission::Registry, call.deadline.step());
                 let converter = self.authorized_converter(call, permission, &namespace, deadline);
                 let converter = converter.await?;
-                digest = converter.digest();
+                digest = Some(converter.settings.digest());
                 let tokens = converter.write_tokens(&identifiers)?;
                 let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
                 let mut unlink =

@@ -28,7 +28,7 @@ impl Api {
         converter: &Converter<'_>,
         until: AckLevel,
     ) -> impl Future<Output = Result<CommandOutcome, Failure>> + use<'a> {
-        let (authority, digest) = (self.authority(), converter.digest());
+        let (authority, digest) = (self.authority(), Some(converter.settings.digest()));
         let write = move |body| {
             authority.write_until(until, &call.caller, body, digest, deadline).err_into()
         };

@@ -6,9 +6,9 @@ use maud::{DOCTYPE, html};
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_config::pages::Pages;
 use refrain_domain::{
-    Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, Feature,
-    IdentifierRef, Millis, Namespace, Rejection, Revision, State, SubjectToken, TokenRole,
-    TokenSettings, TokensByNamespace, escaped,
+    Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, IdentifierRef,
+    Millis, Namespace, Rejection, Revision, State, SubjectToken, TokenRole, TokenSettings,
+    TokensByNamespace, escaped,
 };
 use refrain_feed::{FeedError, Head};
 use refrain_formats::labels;
@@ -136,7 +136,6 @@ impl Api {
         let settings =
             self.read_with_deadline(&call, deadline, requirement(&namespace), |state, _| {
                 super::check_namespace(state, &namespace)?;
-                state.check_erasure_support()?;
                 Ok((state.token_settings(&namespace), related(state, &namespace)))
             });
         let (settings, mut others) = settings.await?;
@@ -148,15 +147,14 @@ impl Api {
             request_id,
             namespace: namespace.clone(),
             // Processing reports can name a spelling that has no records.
-            tokens: convert::writable_tokens(converter.tokens(&identifiers)?, true),
+            tokens: convert::writable_tokens(converter.tokens(&identifiers)?),
             linked: request.linked,
             related: self.related_tokens(&call, covered, &identifiers)?,
             children: Vec::new(),
             scope_digest,
             counts: None,
             other_identifiers: 0,
-            several_accounts: request.several_accounts
-                && self.authority().supports(Feature::Inheritance),
+            several_accounts: request.several_accounts,
         };
         if erase.related.is_empty() {
             erase.children = converter.child_tokens(&identifiers).await;
@@ -218,8 +216,7 @@ impl Api {
         let tokens = namespaces.into_iter().map(|settings| {
             let namespace = settings.namespace.clone();
             self.authority().authorize(&call.caller, &requirement(&namespace).into())?;
-            let tokens =
-                convert::writable_tokens(self.converter(settings).tokens(identifiers)?, true);
+            let tokens = convert::writable_tokens(self.converter(settings).tokens(identifiers)?);
             Ok((namespace, tokens))
         });
         tokens.collect()

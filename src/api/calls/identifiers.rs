@@ -2,8 +2,8 @@
 
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::{
-    Access, Body, CommandOutcome, Feature, IdentifierRef, IdentifierType, LinkIdentifiers,
-    Namespace, Placeholder, PurposeName, Rejection, ServiceName, SubjectToken,
+    Access, Body, CommandOutcome, IdentifierRef, IdentifierType, LinkIdentifiers, Namespace,
+    Placeholder, PurposeName, Rejection, ServiceName, SubjectToken,
 };
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 
@@ -68,9 +68,6 @@ impl Api {
             Ok((written.await?, link, warnings))
         });
         let (outcome, link, warnings) = written.await?;
-        if !self.authority().supports(Feature::Inheritance) {
-            self.verify_link(call, &link).await?;
-        }
         let (event_id, revision, joined_accounts) = match outcome {
             CommandOutcome::Registry { event_id, revision, .. } => (event_id, revision, false),
             CommandOutcome::Done { revision } => (None, revision, false),
@@ -104,22 +101,5 @@ impl Api {
             Ok(CommandOutcome::Done { revision: state.revision() })
         })
         .await
-    }
-
-    /// Fails if a committed link is incomplete. Below feature level 17, the state machine links
-    /// the identifiers that fit within the limit, and skips the others.
-    async fn verify_link(&self, call: &Call, link: &LinkIdentifiers) -> Result<(), Failure> {
-        let requirement = Requirement::over(Permission::OptOut, Some(&link.namespace));
-        let verified = self.read(call, requirement, |state, _| {
-            if state.limit_blocks(link)? {
-                return Err(Rejection::LinkInvalid {
-                    why: "the person would have more than the maximum of 16 identifiers in this \
-                          namespace, its parent or a child",
-                });
-            }
-            Ok(())
-        });
-        let effect = "some identifiers may be unlinked, so record opt-outs for each of them";
-        verified.await.map_err(|cause| Failure::Partial(Box::new(cause), effect))
     }
 }

@@ -86,8 +86,8 @@ fn add_gauges(page: &mut MetricsPage, stats: &NodeStats) {
         "revision" "Number of events that the node has applied" count(stats.revision);
         "feature_level" "Active feature level of the cluster" count(stats.feature_level);
         "upgrade_waits"
-            "Number of supported features that are not yet enabled; run `refrain cluster upgrade` \
-             to enable them"
+            "Number of supported feature levels that are not yet enabled; run `refrain cluster \
+             upgrade` to enable them"
             count(stats.waits_for_upgrade);
         "replaced_entries"
             "Number of log entries that were committed on this node but later overwritten by the \

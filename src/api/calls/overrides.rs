@@ -38,7 +38,7 @@ impl Api {
             let converter = self.authorized_converter(&call, permission, &namespace, deadline);
             let converter = converter.await?;
             subject = converter.tokens(&identifiers)?.into_iter().next();
-            digest = converter.digest();
+            digest = Some(converter.settings.digest());
         }
         // Parse at most one more service than the limit allows. The extra entry is enough for
         // validation to reject a list that is too long.

@@ -164,9 +164,7 @@ impl Api {
                     identifiers.chunks(1).map(convert).collect::<Result<Vec<_>, _>>()?.concat();
             }
             super::check_namespace(state, &namespace)?;
-            // Below feature level 4, some members cannot parse several tokens.
-            let groups = SubjectToken::identifiers(&tokens)
-                .map(|group| if settings.has_roles { group } else { &group[..1] });
+            let groups = SubjectToken::identifiers(&tokens);
             Ok(groups.map(responses::identifier_from_tokens).collect())
         });
         Ok(GetTokensResponse { tokens: read.await? })

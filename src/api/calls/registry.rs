@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{
-    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Feature, Namespace,
-    NamespaceSettings, Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace,
-    RemovePurpose, RenamePurpose, RequestId, Revision, SchemaFloor, SetSchemaFloor,
+    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, NamespaceSettings,
+    Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace, RemovePurpose,
+    RenamePurpose, RequestId, Revision, SchemaFloor, SetSchemaFloor,
 };
 use refrain_proto::v1::{
     self, AddNamespaceRequest, AddNamespaceResponse, ConfigureNamespaceRequest,
@@ -221,7 +221,7 @@ impl Api {
                 .map(|name| Ok(responses::settings(&state.namespace_settings(name)?)));
             Ok(ListNamespacesResponse {
                 spreading: !state.family_backfill().is_done(),
-                shares_links: state.supports(Feature::Inheritance),
+                shares_links: true,
                 namespaces: state.namespaces().map(Namespace::to_string).collect(),
                 settings: settings.collect::<Result<_, Rejection>>()?,
                 revision: state.revision(),
@@ -261,11 +261,7 @@ impl Api {
         let api = self.clone();
         let response = run_blocking(move || {
             let has_children = names.iter().any(|name| state.parent(name).is_some());
-            let counts = if has_children && state.supports(Feature::Inheritance) {
-                state.count_unshared_links()
-            } else {
-                BTreeMap::new()
-            };
+            let counts = if has_children { state.count_unshared_links() } else { BTreeMap::new() };
             let count = |name: &Namespace| {
                 Some(v1::UnsharedLinks {
                     namespace: name.to_string(),

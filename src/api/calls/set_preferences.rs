@@ -155,8 +155,7 @@ impl Api {
         let (opt_out, opt_in) = purposes.split_at(request.opt_out.len());
         let signal = convert::signal(request.signal)?;
         let expressed_at = request.expressed_at.as_ref().map(convert::time).transpose()?;
-        let (id, opaque_key) =
-            self.idempotency_key(call, &request.request_id, !opt_in.is_empty())?;
+        let (id, opaque_key) = self.idempotency_key(call, &request.request_id)?;
         let request_id = if opt_in.is_empty() {
             self.request_id(id)?
         } else {

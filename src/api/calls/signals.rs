@@ -77,7 +77,7 @@ impl Api {
         mut request: ReportSignalRequest,
     ) -> Result<PendingSignal, Failure> {
         let identifiers = RawIdentifiers(mem::take(&mut request.identifiers));
-        let (id, _) = self.idempotency_key(call, &request.request_id, false)?;
+        let (id, _) = self.idempotency_key(call, &request.request_id)?;
         Ok(PendingSignal {
             namespace: convert::namespace(&request.namespace)?,
             service: ServiceName::parse(&request.service)?,
@@ -101,7 +101,7 @@ impl Api {
             let valid = converter.valid_tokens(identifiers);
             (signal.partial_id, None, valid.map(|(tokens, _)| tokens))
         } else {
-            let (_, key) = self.idempotency_key(call, &signal.request.request_id, false)?;
+            let (_, key) = self.idempotency_key(call, &signal.request.request_id)?;
             (signal.request_id, key, converter.write_tokens(identifiers))
         };
         Ok(Body::ReportSignal(ReportSignal {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
 use refrain_domain::{
-    EventId, Evidence, FamilyPurposes, Feature, IdentifierType, ListName, Millis, Namespace,
+    EventId, Evidence, FamilyPurposes, IdentifierType, ListName, Millis, Namespace,
     NamespaceSettings, OpaqueKey, Parent, Purpose, PurposeName, Region, Rejection, RequestId,
     SEALING_RANDOM_BYTES, SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token,
     TypeSettings, check_purposes, require_known_key,
@@ -253,19 +253,17 @@ impl Api {
 
     /// Parses the idempotency key of an opt-out, signal or opt-in. The key is either a request ID
     /// or an opaque string chosen by the caller. Returns `(text, None)` for a request ID, and
-    /// `("", Some(hash))` for an opaque key. Below feature level 9, an opaque key is ignored if the
-    /// request contains only opt-outs. This is safe because applying an opt-out twice is harmless.
+    /// `("", Some(hash))` for an opaque key.
     pub fn idempotency_key<'a>(
         &self,
         call: &Call,
         text: &'a str,
-        opts_in: bool,
     ) -> Result<(&'a str, Option<OpaqueKey>), Rejection> {
         if text.is_empty() || RequestId::is_uuid_v7(text, self.authority().time_for_ids()) {
             return Ok((text, None));
         }
         let key = OpaqueKey::new(&self.parts().token_key, call.caller.principal(), text)?;
-        Ok(("", (opts_in || self.authority().supports(Feature::OpaqueKeys)).then_some(key)))
+        Ok(("", Some(key)))
     }
 
     /// Parses or generates the ID of a request that suspends or revokes opt-outs.
@@ -316,9 +314,7 @@ impl Api {
         // The digest is replicated. Anyone with the token key could guess the contents of the
         // evidence and check the guess against the digest. To prevent this, hash the digest again
         // with `opt_in_link_key`, which gates never receive.
-        if self.authority().supports(Feature::BlindedEvidence) {
-            encrypted.digest = self.parts().opt_in_link_key.blind(encrypted.digest);
-        }
+        encrypted.digest = self.parts().opt_in_link_key.blind(encrypted.digest);
         Ok(encrypted)
     }
 }

@@ -1,7 +1,7 @@
 //! Turns the mistakes in a call's identifiers into warnings, and counts them for operators.
 
 use refrain_domain::{
-    Access, Feature, IdentifierRef, IdentifierType, Mistake, MistakeKind, MistakeSource, Rejection,
+    Access, IdentifierRef, IdentifierType, Mistake, MistakeKind, MistakeSource, Rejection,
     ServiceName, State, SubjectToken, TokenSettings,
 };
 use refrain_proto::v1::{Identifier, IdentifierMistake, IdentifierWarning, identifier::Form};
@@ -28,9 +28,6 @@ impl Api {
 
     /// Returns the recent mistakes of all callers.
     pub fn identifier_mistakes(&self, state: &State) -> Vec<IdentifierMistake> {
-        if !state.supports(Feature::IdentifierTypes) {
-            return Vec::new();
-        }
         let now = state.evaluation_time(self.parts().clock.now());
         state.mistakes(self.authority().usage().unreported_mistakes(), now)
     }

@@ -57,31 +57,10 @@ impl Drop for RawIdentifiers {
 
 /// Returns the subject tokens under which a change is stored. Each identifier contributes its
 /// primary token and a token for each of its alternate hashes. Ambiguous tokens are excluded.
-///
-/// Set `roles_supported` to `false` if some members run an older version that does not support
-/// `TokenRole`. The result is then limited to 16 tokens, and each token is treated as a separate
-/// identifier.
-pub fn writable_tokens(mut tokens: Vec<SubjectToken>, roles_supported: bool) -> Vec<SubjectToken> {
+pub fn writable_tokens(mut tokens: Vec<SubjectToken>) -> Vec<SubjectToken> {
     assign_write_roles(&mut tokens);
-    if roles_supported {
-        return { tokens }
-            .into_iter()
-            .filter(|subject| subject.role != TokenRole::Ambiguous)
-            .collect();
-    }
-    let named = SubjectToken::identifiers(&tokens).count();
-    let mut remaining = limits::MAX_IDENTIFIERS.saturating_sub(named);
-    let writable_tokens = tokens.into_iter().filter(|subject| match subject.role {
-        TokenRole::Primary => true,
-        TokenRole::Alternate | TokenRole::Alias => {
-            let fits = remaining > 0;
-            remaining -= usize::from(fits);
-            fits
-        }
-        TokenRole::Ambiguous => false,
-    });
-    let named = writable_tokens.map(|subject| SubjectToken { role: TokenRole::Primary, ..subject });
-    named.collect()
+    tokens.retain(|subject| subject.role != TokenRole::Ambiguous);
+    tokens
 }
 
 /// Makes alias tokens writable. An identifier that was given as a `sha256_email`, for example, gets
@@ -142,11 +121,6 @@ pub struct Converted {
 }
 
 impl Converter<'_> {
-    /// Returns the digest for the state machine to verify, if the feature level supports that.
-    pub fn digest(&self) -> Option<u64> {
-        self.settings.is_verified.then(|| self.settings.digest())
-    }
-
     /// Converts 1 to 16 identifiers to distinct subject tokens. Each identifier's primary token is
     /// followed by the other tokens under which its records may be stored.
     pub fn tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
@@ -181,7 +155,7 @@ impl Converter<'_> {
         let (tokens, codes) =
             self.tokenizer().lasting_tokens(identifiers, true, &|one| self.is_stored(one))?;
         let mut tokens = self.settings.own_parts(tokens)?;
-        if self.settings.shares_links && identifiers.len() > 1 {
+        if identifiers.len() > 1 {
             codes.add_suffixes(&mut tokens);
         }
         Ok(tokens)
@@ -192,7 +166,7 @@ impl Converter<'_> {
     pub fn convert(&self, identifiers: &[Identifier]) -> (Converted, Vec<SubjectToken>) {
         let tokens = self.lasting_tokens(identifiers).ok();
         let stored = match &tokens {
-            Some(tokens) => writable_tokens(tokens.clone(), self.settings.has_roles),
+            Some(tokens) => writable_tokens(tokens.clone()),
             None => self.valid_tokens(identifiers).unwrap_or_default().0,
         };
         (Converted { settings: self.settings.clone(), tokens }, stored)
@@ -204,7 +178,7 @@ impl Converter<'_> {
 
     /// Returns the tokens under which a change is stored.
     pub fn write_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        Ok(writable_tokens(self.subject_tokens(identifiers)?, self.settings.has_roles))
+        Ok(writable_tokens(self.subject_tokens(identifiers)?))
     }
 
     /// Like [`Self::write_tokens`], but skips invalid and excess identifiers. Also
@@ -220,7 +194,7 @@ impl Converter<'_> {
             let why = "none of the identifiers is valid";
             return Err(Rejection::IdentifierInvalid { why });
         }
-        Ok((writable_tokens(tokens, self.settings.has_roles), positions))
+        Ok((writable_tokens(tokens), positions))
     }
 
     /// Returns [`Self::write_tokens`], followed by the ambiguous tokens. Opt-outs can be stored
@@ -232,9 +206,6 @@ impl Converter<'_> {
         affects_opt_outs: bool,
     ) -> Result<Vec<SubjectToken>, Rejection> {
         let mut tokens = self.subject_tokens(identifiers)?;
-        if !self.settings.has_roles {
-            return Ok(writable_tokens(tokens, false));
-        }
         assign_write_roles(&mut tokens);
         for subject in tokens.iter_mut().filter(|one| one.identifier_type == IdentifierType::PADDED)
         {
@@ -262,8 +233,7 @@ impl Converter<'_> {
                 IdentifierRef::from(*identifier).placeholder() == Some(Placeholder::Zeros);
             !(matches!(identifier.form, Some(Form::Token(_))) || is_zeros && identifiers.len() > 1)
         };
-        let index = self.settings.index.filter(|_| self.settings.shares_links);
-        let parent = index.map(|index| (index, self.settings.namespace.clone()));
+        let parent = self.settings.index.map(|index| (index, self.settings.namespace.clone()));
         let (mut by_child, mut pacer) = (Vec::new(), Pacer::start());
         for (namespace, country) in &self.settings.children {
             pacer.pace().await;
@@ -277,28 +247,22 @@ impl Converter<'_> {
             let (tokens, _) = convert_valid(usable, |some| {
                 let (mut tokens, codes) =
                     tokenizer.lasting_tokens(some, true, &|one| self.is_stored(one))?;
-                if self.settings.shares_links && some.len() > 1 {
+                if some.len() > 1 {
                     codes.add_suffixes(&mut tokens);
                 }
                 Ok(tokens)
             });
             if !tokens.is_empty() {
-                by_child
-                    .push((namespace.clone(), writable_tokens(tokens, self.settings.has_roles)));
+                by_child.push((namespace.clone(), writable_tokens(tokens)));
             }
         }
         by_child
     }
 
     /// Like [`Self::child_tokens`], but for a request whose only effect is to link identifiers.
-    /// Returns no tokens if the request has just one identifier or if the cluster's feature level
-    /// is below 9.
+    /// Returns no tokens if the request has just one identifier.
     pub async fn child_tokens_for_linking(&self, identifiers: &[Identifier]) -> TokensByNamespace {
-        if identifiers.len() > 1 && self.settings.links_children {
-            self.child_tokens(identifiers).await
-        } else {
-            Vec::new()
-        }
+        if identifiers.len() > 1 { self.child_tokens(identifiers).await } else { Vec::new() }
     }
 }
 
@@ -359,23 +323,9 @@ impl Api {
         Box::pin(read).await
     }
 
-    /// Returns a converter for a write that carries [`Converter::digest`]. If the state machine
-    /// does not verify digests, this catches up first.
-    pub async fn write_converter(
-        &self,
-        namespace: &Namespace,
-        deadline: Instant,
-    ) -> Result<Converter<'_>, Unavailable> {
-        let local = self.local_converter(namespace);
-        if local.settings.is_verified {
-            return Ok(local);
-        }
-        self.current_converter(namespace, deadline).await
-    }
-
-    /// Runs `write`, which converts the subject's identifiers and passes [`Converter::digest`] with
-    /// its command. If that is rejected because this node's settings were stale, catches up and
-    /// runs it again, until the deadline.
+    /// Runs `write`, which converts the subject's identifiers and passes the digest of the
+    /// settings with its command. If that is rejected because this node's settings were stale,
+    /// catches up and runs it again, until the deadline.
     pub async fn with_converter<'a, T, F>(
         &'a self,
         call: &Call,
@@ -388,11 +338,11 @@ impl Api {
     {
         let namespace = subject.namespace;
         call.caller.authorize_namespace(subject.permissions, namespace)?;
-        let mut converter = match subject.converted.filter(|one| one.settings.is_verified) {
+        let mut converter = match subject.converted {
             Some(Converted { settings, tokens }) => {
                 Converter { api: self, settings: settings.clone(), subject: tokens.clone() }
             }
-            None => self.write_converter(namespace, deadline).await?,
+            None => self.local_converter(namespace),
         };
         loop {
             let digest = converter.settings.digest();
@@ -426,7 +376,7 @@ impl Api {
         body: Body,
         deadline: Instant,
     ) -> Result<CommandOutcome, Failure> {
-        let (until, digest) = (AckLevel::Effective, converter.digest());
+        let (until, digest) = (AckLevel::Effective, Some(converter.settings.digest()));
         let write = self.authority().write_until(until, &call.caller, body, digest, deadline);
         Ok(write.await?)
     }

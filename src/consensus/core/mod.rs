@@ -20,8 +20,7 @@ use refrain_base::{
     ignore_poison,
 };
 use refrain_domain::{
-    Body, EventId, Feature, KeyFingerprint, MIN_SERVED_LEVEL, Millis, RequestId, Revision,
-    SealingKey, State,
+    Body, EventId, KeyFingerprint, MIN_SERVED_LEVEL, Millis, RequestId, Revision, SealingKey, State,
 };
 use refrain_net::{Connector, tls::certificate::Certificate};
 use refrain_proto::peer::Setting;
@@ -260,11 +259,6 @@ impl Core {
     pub fn with_loaded_state<T>(&self, f: impl FnOnce(&State) -> T) -> Result<T, Unavailable> {
         self.with_state(|state| (!state.is_unloaded()).then(|| f(state)))
             .ok_or(Unavailable::Replaying)
-    }
-
-    /// Returns whether a rule is in effect according to the local state, which may be stale.
-    pub fn supports(&self, feature: Feature) -> bool {
-        self.with_state(|state| state.supports(feature))
     }
 
     pub fn journal(&self) -> Arc<Journal> {

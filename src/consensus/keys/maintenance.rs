@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use refrain_domain::{Feature, WrappingId};
+use refrain_domain::WrappingId;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -19,7 +19,6 @@ pub async fn maintain(core: Arc<Core>) {
     loop {
         ticks.tick().await;
         if core.ensure_state_valid().is_ok()
-            && core.supports(Feature::KeyReplication)
             && let Err(error) = update(&core, &mut last_fetch).await
         {
             tracing::error!(%error, "cannot update the evidence keyring; retrying");

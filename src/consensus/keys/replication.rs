@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use openraft::async_runtime::WatchReceiver as _;
 use refrain_base::off_thread;
-use refrain_domain::{Feature, Sealer, State, WrappedKey, WrappingId};
+use refrain_domain::{Sealer, WrappedKey, WrappingId};
 use refrain_proto::peer::{self, FetchWrappingKeysRequest, StoreWrappingKeyRequest};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -29,26 +29,17 @@ pub fn from_wire(key: &peer::WrappingKey) -> Option<Sealer> {
 impl Core {
     /// Returns the wrapping key for new evidence, after waiting for a majority of the voters to
     /// store the key.
-    ///
-    /// Below feature level 9, keys are not replicated and this method does not wait. At those
-    /// levels, a node can still be downgraded to a version that would never delete its copies of
-    /// the keys.
     pub fn sealer(&self, deadline: Instant) -> BoxFuture<'_, Result<Sealer, Unavailable>> {
         Box::pin(async move {
             self.ensure_joined()?;
             let replicated = async {
                 loop {
                     let key = self.own_key().ok_or(Unavailable::StorageFailed)?;
-                    let legacy = |state: &State| {
-                        state.feature_level() > 0 && !state.supports(Feature::KeyReplication)
-                    };
-                    if self.with_state(legacy) || self.is_on_majority(key.id()) {
+                    if self.is_on_majority(key.id()) {
                         return Ok(key);
                     }
                     let _replicating = self.keyring.replicating.lock().await;
-                    if self.supports(Feature::KeyReplication) {
-                        self.send_key(&key, || self.is_on_majority(key.id())).await;
-                    }
+                    self.send_key(&key, || self.is_on_majority(key.id())).await;
                     if !self.is_on_majority(key.id()) {
                         sleep(LEADER_RETRY_DELAY).await;
                     }
@@ -124,7 +115,7 @@ impl Core {
     pub(crate) fn fetch_keys(self: &Arc<Self>) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             let missing = self.missing_keys();
-            if missing.is_empty() || !self.supports(Feature::KeyReplication) {
+            if missing.is_empty() {
                 return Ok(());
             }
             let ids: Vec<_> = missing.iter().map(|id| id.0.to_vec().into()).collect();

@@ -12,7 +12,7 @@ use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use refrain_domain::{FEATURE_LEVEL, Feature, NodeId, Revision, State};
+use refrain_domain::{FEATURE_LEVEL, NodeId, Revision, State};
 use refrain_proto::peer::{DescribeReply, InviteRequest};
 use tokio::time::timeout;
 use tonic::Status;
@@ -189,8 +189,7 @@ fn is_up_to_date(core: &Core, id: u64, node: &DescribeReply) -> bool {
 fn lacks_keys(core: &Core, node: &DescribeReply) -> bool {
     core.with_state(|state| {
         let mut held = core.held_keys().into_iter().map(|key| key.id());
-        state.supports(Feature::KeyReplication)
-            && held.any(|key| state.wrapping_keys().contains_key(&key) && !has_key(node, key))
+        held.any(|key| state.wrapping_keys().contains_key(&key) && !has_key(node, key))
     })
 }
 

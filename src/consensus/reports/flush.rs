@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use refrain_base::off_thread;
-use refrain_domain::{Body, Feature, Millis, ServiceName, State, Violations};
+use refrain_domain::{Body, Millis, ServiceName, State, Violations};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
@@ -29,8 +29,7 @@ impl Core {
         found: Vec<Violations>,
         deadline: Instant,
     ) -> Result<(), Unavailable> {
-        let names_all = self.supports(Feature::DetailedEvents);
-        let Some(committed) = self.violations.add(service, evaluated, found, names_all)? else {
+        let Some(committed) = self.violations.add(service, evaluated, found)? else {
             return Ok(());
         };
         match timeout_at(deadline, committed).await {

@@ -64,7 +64,6 @@ impl ViolationBuffer {
         service: &ServiceName,
         evaluated: u64,
         found: Vec<Violations>,
-        names_all: bool,
     ) -> Result<Option<oneshot::Receiver<()>>, Unavailable> {
         let mut pending = self.pending();
         let full = pending.closed.len() + pending.found.len() + found.len()
@@ -96,7 +95,7 @@ impl ViolationBuffer {
                 group.reported_by.clone(),
             );
             let next = match pending.found.get_mut(&key) {
-                Some(existing) => existing.merge(group, names_all),
+                Some(existing) => existing.merge(group),
                 None => Some(group),
             };
             let done = next.and_then(|next| pending.found.insert(key, next));
@@ -180,18 +179,18 @@ mod tests {
     fn similar_violations_merge_and_waiters_wake_on_commit() {
         let found = ViolationBuffer::new(7);
         assert_eq!(found.next_report(1, true), None);
-        assert!(found.add(&mailer(), 5, Vec::new(), true).unwrap().is_none());
+        assert!(found.add(&mailer(), 5, Vec::new()).unwrap().is_none());
         assert_eq!(found.next_report(1, false), None, "counts without violations are held back");
         let one = || violation_report(1, 1).found;
-        let mut first = found.add(&mailer(), 2, one(), true).unwrap().unwrap();
-        let mut second = found.add(&mailer(), 2, one(), true).unwrap().unwrap();
+        let mut first = found.add(&mailer(), 2, one()).unwrap().unwrap();
+        let mut second = found.add(&mailer(), 2, one()).unwrap().unwrap();
         let report = found.next_report(1, false).unwrap();
         assert_eq!(report.judged, [(mailer(), 9)]);
         assert_eq!((report.number, report.found.len()), (1, 1));
         assert_eq!(report.found[0].count, 2 * one()[0].count);
         // An unacknowledged report is returned again unchanged, even after more violations are
         // added.
-        let mut third = found.add(&mailer(), 1, one(), true).unwrap().unwrap();
+        let mut third = found.add(&mailer(), 1, one()).unwrap().unwrap();
         assert_eq!(found.next_report(1, false), Some(report));
         assert!(first.try_recv().is_err());
         found.acknowledge();
@@ -202,37 +201,35 @@ mod tests {
         assert!(third.try_recv().is_ok());
         assert_eq!(found.next_report(1, true), None);
         // A service with no evaluated reports gets no entry.
-        assert!(found.add(&mailer(), 0, Vec::new(), true).unwrap().is_none());
+        assert!(found.add(&mailer(), 0, Vec::new()).unwrap().is_none());
         assert_eq!(found.next_report(1, true), None);
         // Violations reported by different principals are not merged.
-        assert!(found.add(&mailer(), 1, one(), true).unwrap().is_some());
+        assert!(found.add(&mailer(), 1, one()).unwrap().is_some());
         let mut other = one();
         other[0].reported_by = Principal::parse("another").unwrap();
-        assert!(found.add(&mailer(), 1, other, true).unwrap().is_some());
+        assert!(found.add(&mailer(), 1, other).unwrap().is_some());
         assert_eq!(found.next_report(1, false).unwrap().found.len(), 2);
     }
 
     #[test]
-    fn merging_keeps_every_subject_when_enabled() {
+    fn merging_keeps_every_subject() {
         let violation = |n: u8| {
             let mut one = violation_report(1, 1).found.remove(0);
             one.samples[0].token = subject(n);
             one
         };
-        for (names_all, named, events) in [(true, 200, 4), (false, 4, 1)] {
-            let found = ViolationBuffer::new(7);
-            for n in (0..200).chain(0..9) {
-                found.add(&mailer(), 1, vec![violation(n)], names_all).unwrap();
-            }
-            let report = found.next_report(1, false).unwrap();
-            assert_eq!(report.found.len(), events);
-            let people = report.found.iter().flat_map(|group| &group.samples);
-            let people: std::collections::BTreeSet<_> =
-                people.map(|sample| sample.token.token.bytes).collect();
-            assert_eq!(people.len(), named);
-            let count: u64 = report.found.iter().map(|group| group.count).sum();
-            assert_eq!(count, 209 * violation(0).count);
+        let found = ViolationBuffer::new(7);
+        for n in (0..200).chain(0..9) {
+            found.add(&mailer(), 1, vec![violation(n)]).unwrap();
         }
+        let report = found.next_report(1, false).unwrap();
+        assert_eq!(report.found.len(), 4);
+        let people = report.found.iter().flat_map(|group| &group.samples);
+        let people: std::collections::BTreeSet<_> =
+            people.map(|sample| sample.token.token.bytes).collect();
+        assert_eq!(people.len(), 200);
+        let count: u64 = report.found.iter().map(|group| group.count).sum();
+        assert_eq!(count, 209 * violation(0).count);
     }
 
     #[test]
@@ -244,7 +241,7 @@ mod tests {
             one
         };
         let many = (0..=MAX_VIOLATIONS_PER_REPORT).map(violation).collect();
-        let mut waiter = found.add(&mailer(), 1, many, true).unwrap().unwrap();
+        let mut waiter = found.add(&mailer(), 1, many).unwrap().unwrap();
         let first = found.next_report(1, false).unwrap();
         assert_eq!(first.found.len(), MAX_VIOLATIONS_PER_REPORT);
         found.acknowledge();
@@ -255,15 +252,15 @@ mod tests {
 
         for n in 0..MAX_MONITORED_SERVICES / 2 {
             assert_eq!(found.next_report(1, false), None, "counts of {n} services");
-            assert!(found.add(&violation(n).service, 1, Vec::new(), true).unwrap().is_none());
+            assert!(found.add(&violation(n).service, 1, Vec::new()).unwrap().is_none());
         }
         assert!(found.next_report(1, false).is_some());
         found.acknowledge();
 
         let many = (0..MAX_PENDING_VIOLATION_GROUPS).map(violation).collect();
-        assert!(found.add(&mailer(), 1, many, true).is_ok());
-        let full = found.add(&mailer(), 1, vec![violation(MAX_PENDING_VIOLATION_GROUPS)], true);
+        assert!(found.add(&mailer(), 1, many).is_ok());
+        let full = found.add(&mailer(), 1, vec![violation(MAX_PENDING_VIOLATION_GROUPS)]);
         assert_eq!(full.err(), Some(Unavailable::Overloaded));
-        assert!(found.add(&mailer(), 1, Vec::new(), true).is_ok());
+        assert!(found.add(&mailer(), 1, Vec::new()).is_ok());
     }
 }

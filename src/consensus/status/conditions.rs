@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use refrain_domain::{Capacity, Feature, MIN_SERVED_LEVEL, NodeId, State};
+use refrain_domain::{Capacity, MIN_SERVED_LEVEL, NodeId, State};
 
 use super::memory;
 use crate::{
@@ -55,13 +55,11 @@ impl Core {
     pub(super) fn state_alarms(&self) -> Vec<String> {
         let now = self.clocks.median_or(self.now());
         let log_time = self.with_state(State::log_time);
-        let upgrade =
-            if self.supports(Feature::ClockRepair) { "" } else { "`refrain cluster upgrade` and " };
         let time = too_far_ahead(log_time, now).then(|| {
             format!(
                 "LOG TIME IS {} s AHEAD of the clocks, so consents expire early, opt-ins can be \
                  rejected and violations can go unreported: make sure that the clocks are right, \
-                 then run {upgrade}`refrain cluster reset-time`",
+                 then run `refrain cluster reset-time`",
                 (log_time.0 - now.0) / 1_000
             )
         });

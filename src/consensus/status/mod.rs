@@ -23,7 +23,7 @@ pub use self::{
     evidence::has_key,
     stats::NodeStats,
 };
-use refrain_domain::{FEATURE_LEVEL, NodeId, RemovalProgress, State, pending_features};
+use refrain_domain::{FEATURE_LEVEL, NodeId, RemovalProgress, State, pending_levels};
 use refrain_proto::peer::{DescribeReply, PendingErasure, StateHash};
 
 use super::core::Core;
@@ -43,8 +43,7 @@ pub struct ClusterStatus {
     pub alarms: Vec<String>,
     /// The active feature level.
     pub feature_level: u32,
-    /// Descriptions of the features that the responding node supports but that require a higher
-    /// feature level.
+    /// The feature levels that the responding node supports but the cluster has not enabled.
     pub waits_for_upgrade: Vec<String>,
     /// The number of opt-ins whose evidence no member can decrypt.
     pub unreadable_evidence: u64,
@@ -266,12 +265,9 @@ impl Core {
             answered_by: self.node_id(),
             leader,
             term,
-            // The feature level is 0 until the cluster applies its first command. Do not report
-            // pending upgrades before then.
-            waits_for_upgrade: match feature_level {
-                0 => Vec::new(),
-                level => pending_features(level).map(str::to_owned).collect(),
-            },
+            waits_for_upgrade: pending_levels(feature_level)
+                .map(|level| format!("the rules of feature level {level}; see the changelog"))
+                .collect(),
             feature_level,
             members: reports,
             alarms,

@@ -1,7 +1,7 @@
 //! Point-in-time node statistics for monitoring.
 
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_domain::{Capacity, Millis, Revision, State, pending_features};
+use refrain_domain::{Capacity, Millis, Revision, State, pending_levels};
 use refrain_proto::v1::Connector;
 use refrain_storage::space::ACCEPT_FROM;
 
@@ -45,7 +45,6 @@ pub struct NodeStats {
     pub drift: usize,
     pub feature_level: u32,
     /// Number of feature levels that this binary supports but the cluster has not enabled yet.
-    /// Levels that add no operator-visible feature are not counted.
     pub waits_for_upgrade: usize,
     /// Number of committed entries in this node's log that the cluster later overwrote.
     pub replaced: u64,
@@ -124,7 +123,7 @@ impl Core {
                 .collect(),
             drift: self.peer_table.drift(self.node_id(), &(self.parts.settings)()).len(),
             feature_level,
-            waits_for_upgrade: pending_features(feature_level.max(1)).count(),
+            waits_for_upgrade: pending_levels(feature_level).count(),
             replaced: self.replaced.count(),
             spooled_opt_outs: *self.spool.count().borrow(),
             certificate_expires_at: self.certificate_expires_at(),

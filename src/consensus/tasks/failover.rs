@@ -15,7 +15,6 @@ use std::{collections::BTreeSet, io::ErrorKind, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::{async_runtime::WatchReceiver as _, raft::TransferLeaderRequest};
-use refrain_domain::Feature;
 use tokio::time::timeout;
 
 use super::timer::ticks;
@@ -62,8 +61,7 @@ pub async fn run(core: Arc<Core>) {
 /// Returns `None` if this node is not a follower or is not allowed to start an election.
 fn failover_rank(core: &Core) -> Option<(Vote, String, u32)> {
     let own = core.node_id();
-    let eligible = core.loss_detector.ensure_can_vote(own, None).is_ok()
-        && core.supports(Feature::QuorumChecks);
+    let eligible = core.loss_detector.ensure_can_vote(own, None).is_ok();
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
     let leader = metrics.current_leader.filter(|leader| eligible && *leader != own)?;

@@ -10,7 +10,6 @@ mod health;
 mod import_undo;
 mod leader;
 mod leader_changes;
-mod log_ring;
 mod minimum_level;
 mod poll_results;
 pub mod recovery;
@@ -56,7 +55,6 @@ pub fn spawn(
         compaction::backfill_journal(core.clone()).boxed(),
         signing::renew(core.clone(), |core| &core.stamp_keys).boxed(),
         signing::renew(core.clone(), |core| &core.journal_keys).boxed(),
-        log_ring::enable(core.clone()).boxed(),
         poll_results::save(core.clone()).boxed(),
         crate::status::log_alarms(core.clone()).boxed(),
         erasure::erase(core.clone()).boxed(),

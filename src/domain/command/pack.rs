@@ -13,8 +13,7 @@ use crate::encoding::DecodeError;
 /// The key of `persisted::Pack::items`, with which no command, proposal or reply starts.
 const ITEM_KEY: u8 = 15 << 3 | 2;
 
-/// Joins encoded commands, proposals or replies. More than one requires
-/// [`crate::Feature::PackedEntries`].
+/// Joins encoded commands, proposals or replies.
 pub fn pack(items: Vec<Bytes>) -> Bytes {
     match <[Bytes; 1]>::try_from(items) {
         Ok([only]) => only,

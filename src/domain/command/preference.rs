@@ -1,8 +1,8 @@
 //! The command that changes one subject's preferences.
 
 use crate::{
-    Channel, Feature, ListName, Millis, Namespace, OpaqueKey, PurposeName, Region, RequestId,
-    Revision, SealedEvidence, ServiceName, Signal, SubjectToken, TokenRole, TokensByNamespace,
+    Channel, ListName, Millis, Namespace, OpaqueKey, PurposeName, Region, RequestId, Revision,
+    SealedEvidence, ServiceName, Signal, SubjectToken, TokenRole, TokensByNamespace,
 };
 
 /// Changes one subject's preferences.
@@ -96,24 +96,6 @@ impl SetPreference {
     pub fn recorded_tokens(&self) -> &[SubjectToken] {
         let last = self.tokens.iter().rposition(|token| token.role != TokenRole::Ambiguous);
         &self.tokens[..last.map_or(0, |index| index + 1)]
-    }
-
-    pub(super) fn required_feature(&self) -> Option<Feature> {
-        let has_terms = self.awaits_confirmation()
-            || self.region.is_some()
-            || self.valid_for_days > 0
-            || !self.consent_text.is_empty();
-        // A dated opt-out is accepted at every level, although older levels ignore its date.
-        let is_dated_opt_in = self.expressed_at.is_some() && !self.opt_in.is_empty();
-        let newest_first = [
-            (self.channel.is_some(), Feature::Channels),
-            (self.opaque_key.is_some(), Feature::OpaqueKeys),
-            (self.list.is_some(), Feature::Lists),
-            (is_dated_opt_in, Feature::StatedTimes),
-            (has_terms, Feature::ConsentTerms),
-        ];
-        let mut features = newest_first.into_iter();
-        features.find_map(|(is_used, feature)| is_used.then_some(feature))
     }
 
     /// Returns whether the request is the first step of a double opt-in.

@@ -2,12 +2,10 @@
 //!
 //! The matches list every variant, so that a new command does not compile until it is classified.
 
-use super::{
-    AppendRows, Body, ImportChunk, ImportRow, LinkIdentifiers, ReportSignal, SetPreference,
-};
+use super::{AppendRows, Body, ImportChunk, LinkIdentifiers, ReportSignal, SetPreference};
 use crate::{
-    erasure::EraseEvidence, evidence_access::ReadEvidence, feature::Feature, gate::ChangeGates,
-    ids::OpaqueKey, names::Namespace, person_erasure::ErasePerson,
+    erasure::EraseEvidence, evidence_access::ReadEvidence, gate::ChangeGates, ids::OpaqueKey,
+    names::Namespace, person_erasure::ErasePerson,
 };
 
 /// A command in which a caller states preferences. Its opt-outs must survive retries and outages.
@@ -127,59 +125,6 @@ impl Body {
             | Self::BackfillTypes(_)
             | Self::RestateOptOuts(_)
             | Self::ResetTime(_) => plain,
-        }
-    }
-
-    /// Returns the newest feature that this command needs. A member without that feature would
-    /// misinterpret the command.
-    pub fn required_feature(&self) -> Option<Feature> {
-        match self {
-            Self::SetPreference(set) => set.required_feature(),
-            Self::ConfigureNamespace(configure) => configure.settings.required_feature(),
-            Self::PutPurpose(put) => put.purpose.required_feature(),
-            Self::Propose(propose) => propose.required_feature(),
-            Self::ReportSignal(report) => {
-                report.opaque_key.is_some().then_some(Feature::OpaqueKeys)
-            }
-            Self::ImportChunk(chunk) if chunk.complete.is_some() => Some(Feature::CompleteImports),
-            Self::ImportChunk(ImportChunk { rows, .. })
-            | Self::AppendRows(AppendRows { rows, .. })
-                if rows.iter().any(ImportRow::is_bounce) =>
-            {
-                Some(Feature::Bounces)
-            }
-            Self::ImportChunk(chunk) => chunk.list.is_some().then_some(Feature::Lists),
-            Self::BackfillTypes(_) => Some(Feature::IdentifierTypes),
-            Self::AppendRows(_) => Some(Feature::AppendRows),
-            Self::ErasePerson(erase) if erase.several_accounts => Some(Feature::Inheritance),
-            Self::RestateOptOuts(_) => Some(Feature::Inheritance),
-            Self::ResetTime(_) => Some(Feature::ClockRepair),
-            Self::ErasePerson(_) | Self::RemoveEvents(_) => Some(Feature::Erasure),
-            Self::ExportEvidenceKeys(_) => Some(Feature::KeyReplication),
-            Self::ChangeGates(_) => Some(Feature::Gates),
-            Self::ReadEvidence(_) => Some(Feature::EvidenceReads),
-            Self::CleanUpUndone(_) => Some(Feature::Lists),
-            Self::BackfillLinks(batch) if batch.spread_until > 0 => Some(Feature::FamilyPurposes),
-            Self::LinkIdentifiers(_) | Self::BackfillLinks(_) => Some(Feature::LinkedIdentifiers),
-            Self::RemoveNamespace(_) => Some(Feature::NamespaceSettings),
-            Self::DatePurposes(_) | Self::RemovePurpose(_) | Self::RenamePurpose(_) => {
-                Some(Feature::PurposeSettings)
-            }
-            Self::Create(_)
-            | Self::AddNamespace(_)
-            | Self::SetSchemaFloor(_)
-            | Self::ConfigureAnomalies(_)
-            | Self::Approve(_)
-            | Self::Withdraw(_)
-            | Self::StampKey(_)
-            | Self::JournalKey(_)
-            | Self::RecordMembership(_)
-            | Self::ReportUsage(_)
-            | Self::ReportViolations(_)
-            | Self::EraseEvidence(_)
-            | Self::RewrapEvidence(_)
-            | Self::RotateWrappingKey(_)
-            | Self::RaiseFeatureLevel(_) => None,
         }
     }
 }

@@ -58,7 +58,6 @@ impl NamespaceTypes {
 
 /// The types of a namespace and its parent at one revision. Cloning is cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct TypeRules {
     own: Option<Arc<NamespaceTypes>>,
     parent: Option<Arc<NamespaceTypes>>,
@@ -68,8 +67,6 @@ pub struct TypeRules {
     pub(crate) has_aliases: bool,
     /// Whether the type `email` could be a mistake.
     pub(crate) questions_email: bool,
-    /// Whether an ID has the tokens of its other spellings (feature level 19).
-    pub(crate) has_id_spellings: bool,
 }
 
 impl TypeRules {
@@ -116,11 +113,9 @@ impl TypeRules {
         self.tables().flat_map(|table| &table.aliases)
     }
 
-    /// Returns whether both have the same declared types, aliases and spellings.
+    /// Returns whether both have the same declared types and aliases.
     pub fn has_same_settings(&self, other: &Self) -> bool {
-        self.declared() == other.declared()
-            && self.aliases().eq(other.aliases())
-            && self.has_id_spellings == other.has_id_spellings
+        self.declared() == other.declared() && self.aliases().eq(other.aliases())
     }
 
     /// Returns the names that aliases connect with `name`, directly or through each other.

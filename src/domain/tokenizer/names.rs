@@ -122,9 +122,7 @@ impl Tokenizer<'_> {
             Input::Value(raw) => {
                 let spellings = spellings(name, raw, self.country)?;
                 visit(name, Source::Text(role, &spellings.value));
-                if self.types.has_id_spellings {
-                    visit_id_spellings(name, &spellings.value, role, visit);
-                }
+                visit_id_spellings(name, &spellings.value, role, visit);
                 let is_usual = role != TokenRole::Alias && is_usual_spelling(name, raw, &spellings);
                 let source = if is_usual { Source::IfStored } else { Source::Text };
                 for alternate in &spellings.alternates {

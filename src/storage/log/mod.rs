@@ -181,8 +181,7 @@ pub trait Log: Send + Sync + 'static {
     /// Returns the total size of the live records in bytes, excluding database overhead.
     fn bytes(&self) -> u64;
 
-    /// Permanently switches to the write-ahead ring, if the implementation has one. Versions that
-    /// predate the ring cannot open the log afterward.
+    /// Permanently switches to the write-ahead ring, if the implementation has one.
     fn enable_ring(&self) {}
 }
 

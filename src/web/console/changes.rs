@@ -8,7 +8,7 @@ use refrain_api::{
     status::Failure,
 };
 use refrain_auth::{AccessScope, Permission, Requirement};
-use refrain_domain::{Feature, Namespace, PurposeName, State};
+use refrain_domain::{Namespace, PurposeName, State};
 use refrain_formats::labels::{self, PurposeWarnings};
 use refrain_proto::v1::{
     Mark, NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, Purpose,
@@ -88,22 +88,19 @@ pub fn form_state(outcome: Result<FormOutcome, Failure>, fields: Fields) -> (Not
     }
 }
 
-/// Renders the input field for the reason behind a proposal. Renders nothing if the cluster's
-/// feature level is too low to store reasons.
-pub fn reason_input(visitor: &Visitor, entered: &str) -> Markup {
+/// Renders the input field for the reason behind a proposal.
+pub fn reason_input(entered: &str) -> Markup {
     html! {
-        @if visitor.web.authority().supports(Feature::DetailedEvents) {
-            label { "Reason" small { "Shown to the approver and in the audit log. Do not include \
-                 personal data." }
-                input name="reason" required maxlength="1024" value=(entered);
-            }
+        label { "Reason" small { "Shown to the approver and in the audit log. Do not include \
+             personal data." }
+            input name="reason" required maxlength="1024" value=(entered);
         }
     }
 }
 
-pub fn buttons(visitor: &Visitor, fields: &Fields, needs_approval: bool) -> Markup {
+pub fn buttons(fields: &Fields, needs_approval: bool) -> Markup {
     html! {
-        @if needs_approval { div #reason { (reason_input(visitor, fields.get("reason"))) } }
+        @if needs_approval { div #reason { (reason_input(fields.get("reason"))) } }
         div.acts {
             @if needs_approval {
                 button type="submit" name="what" value="propose" { "Request approval" }

@@ -171,7 +171,7 @@ async fn content(
         section { (table("Namespaces", &["Namespace", "Settings", "Preference center"], rows)) }
         @if visitor.may::<AddNamespaceRequest>() {
             @if let Some((name, settings)) = selected_name {
-                (edit_form(visitor, fields, name, settings, needs_approval))
+                (edit_form(fields, name, settings, needs_approval))
             }
             section {
                 form.row method="post" action=(NAV_ITEM.path) {
@@ -186,7 +186,6 @@ async fn content(
 }
 
 fn edit_form(
-    visitor: &Visitor,
     fields: &Fields,
     name: &str,
     current: &NamespaceSettings,
@@ -211,7 +210,6 @@ fn edit_form(
             &current.type_aliases.join(" "),
         ),
     ];
-    // Both settings need the same feature level.
     let family = (current.devices_inherit.is_some() && !has_parent(current)).then(|| {
         let label = "Purposes whose opt-outs apply in all child namespaces, wherever they arrive";
         ("family_purposes", label, current.family_purposes.join(" "))
@@ -238,7 +236,7 @@ fn edit_form(
                         }
                     }
                 }
-                (changes::buttons(visitor, fields, needs_approval))
+                (changes::buttons(fields, needs_approval))
             }
         }
     }
@@ -270,7 +268,7 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
         Some(responses::settings(&state.namespace_settings(namespace).ok()?))
     });
     let current = current.await?.unwrap_or_default();
-    // The API needs a reserved word to empty a list, but rejects it at older feature levels.
+    // The API needs a reserved word to empty a list.
     let list_or = |field: &str, current: &[String], reserved: &str| {
         let mut list = fields.split_list(field);
         if list.is_empty() && !current.is_empty() && fields.pairs().any(|(key, _)| key == field) {

@@ -34,7 +34,7 @@ pub async fn visit(
     let converter = ctx.web.local_converter(&namespace);
     let (tokenizer, identifiers) = (converter.tokenizer(), &link.subject.identifiers);
     let mut tokens = tokenizer.tokens(identifiers)?;
-    if converter.settings.shares_links && identifiers.len() > 1 {
+    if identifiers.len() > 1 {
         refrain_domain::CallingCodes::default().add_suffixes(&mut tokens);
     }
     let holder = LinkHolder {

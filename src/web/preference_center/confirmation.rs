@@ -11,7 +11,7 @@ use super::context::PageContext;
 const CONFIRM: (&str, &str) = ("Confirm", "Yes");
 
 pub async fn visit(ctx: &mut PageContext, text: &str, body: Body) -> Result<Response, Failure> {
-    let opt_in = ctx.web.verify_confirmation_link(text, ctx.deadline.step()).await?;
+    let opt_in = ctx.web.verify_confirmation_link(text)?;
     ctx.namespace = opt_in.namespace.to_string();
     let purposes = ctx.list(&ctx.web.describe_purposes(&opt_in.opt_in));
     if !ctx.is_post() {

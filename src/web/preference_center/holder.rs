@@ -24,10 +24,9 @@ pub struct LinkHolder {
 }
 
 impl LinkHolder {
-    /// Returns the tokens under which a change is stored. The link has tokens with roles only if
-    /// the cluster supports them.
+    /// Returns the tokens under which a change is stored.
     pub fn writable_tokens(&self) -> Vec<SubjectToken> {
-        convert::writable_tokens(self.tokens.clone(), true)
+        convert::writable_tokens(self.tokens.clone())
     }
 
     /// Returns the preferences for `tokens`, or `None` if the link has expired.

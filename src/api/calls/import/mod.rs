@@ -8,8 +8,8 @@ use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_base::Pacer;
 use refrain_domain::{
-    Access, CompleteImport, Feature, ImportRow, Namespace, Rejection, RequestId, ServiceName,
-    TokenRole, hashed_type, national_suffix, value_sha256,
+    Access, CompleteImport, ImportRow, Namespace, Rejection, RequestId, ServiceName, TokenRole,
+    hashed_type, national_suffix, value_sha256,
 };
 use refrain_proto::v1::{
     self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
@@ -149,11 +149,7 @@ impl Api {
         let namespace = convert::namespace(&request.namespace)?;
         let deadline = call.deadline.step();
         let next_row = self.next_row(&call, &namespace, &import_id, deadline);
-        Ok(GetImportResponse { next_row: next_row.await?, accepts_bounces: self.accepts_bounces() })
-    }
-
-    pub fn accepts_bounces(&self) -> bool {
-        self.authority().with_local_state(|state| state.supports(Feature::Bounces))
+        Ok(GetImportResponse { next_row: next_row.await?, accepts_bounces: true })
     }
 
     async fn next_row(

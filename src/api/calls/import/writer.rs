@@ -81,9 +81,7 @@ pub(super) struct Import<'a> {
     /// The converter of the buffered rows.
     converter: Converter<'a>,
     schema_version: u32,
-    /// The list to import into. `None` if some cluster members do not yet support storing imported
-    /// lists separately from other preferences.
-    list: Option<ListName>,
+    list: ListName,
     /// Whether the import is a complete export of its list.
     pub is_complete: bool,
     /// Row number of the first entry in `rows`.
@@ -119,8 +117,7 @@ impl<'a> Import<'a> {
         let converter = api.authorized_converter(call, Permission::Import, &namespace, deadline);
         let converter = converter.await?;
         Ok(Self {
-            // Roles and separate lists were introduced at the same feature level.
-            list: converter.settings.has_roles.then_some(list),
+            list,
             api,
             call,
             id,
@@ -232,8 +229,7 @@ impl<'a> Import<'a> {
             pacer.pace().await;
             if self.rows.is_empty() {
                 // The settings may have changed since the previous chunk.
-                let deadline = self.call.deadline.long_call_step();
-                self.converter = self.api.write_converter(&self.namespace, deadline).await?;
+                self.converter = self.api.local_converter(&self.namespace);
             }
             let number = self.first_row + self.rows.len() as u64;
             let row = convert_row(&self.converter, row, is_bounce).await;
@@ -269,7 +265,7 @@ impl<'a> Import<'a> {
         let max_rows = self.api.authority().with_local_state(|state| chunk.max_rows(state));
         for part in chunk.split(max_rows) {
             self.finish_writes(PENDING_WRITES - 1).await?;
-            let digest = self.converter.digest();
+            let digest = Some(self.converter.settings.digest());
             let retry = (!self.pending_writes.is_empty()).then(|| (part.clone(), digest));
             let write = self.write(part, digest);
             self.pending_writes.push_back(PendingWrite { retry, ..write });
@@ -284,7 +280,7 @@ impl<'a> Import<'a> {
             schema_version: self.schema_version,
             first_row,
             rows,
-            list: self.list.clone(),
+            list: Some(self.list.clone()),
             complete: self.is_complete.then(CompleteImport::default),
         }
     }
@@ -298,10 +294,8 @@ impl<'a> Import<'a> {
     ) -> Result<bool, Failure> {
         let mut purposes = convert::purposes(&request.baseline_purposes)?;
         // The write reports any error, after it has checked the caller's permissions.
-        let replaced = self.list.as_ref().and_then(|list| {
-            self.api.authority().with_local_state(|state| {
-                state.replaced_baselines(&self.namespace, list, &purposes).ok()
-            })
+        let replaced = self.api.authority().with_local_state(|state| {
+            state.replaced_baselines(&self.namespace, &self.list, &purposes).ok()
         });
         if let Some(replaced) = &replaced {
             if !request.allow_shrink && may_be_truncated(rows, replaced.rows) {

@@ -1,11 +1,11 @@
 //! Double opt-in: an opt-in takes effect only after the person confirms it through a link sent to
 //! their address.
 
-use refrain_auth::{Caller, Permission, Requirement};
+use refrain_auth::{Caller, Permission};
 use refrain_authority::AckLevel;
 use refrain_domain::{
-    Body, Feature, OpaqueKey, Principal, Proposal, PurposeName, Rejection, ServiceName,
-    SetPreference, Signal, TokenRole,
+    Body, OpaqueKey, Principal, Proposal, PurposeName, Rejection, ServiceName, SetPreference,
+    Signal, TokenRole,
 };
 use refrain_proto::v1::{Evidence, Identifier, SetPreferencesRequest, SetPreferencesResponse};
 use tokio::time::Instant;
@@ -43,7 +43,7 @@ impl Api {
         let evidence = request.evidence.clone().ok_or(Rejection::EvidenceRequired)?;
         let tokens = converter.preference_tokens(identifiers, false)?;
         let purposes = convert::purposes(&request.opt_in)?;
-        let (id, opaque_key) = self.idempotency_key(call, &request.request_id, true)?;
+        let (id, opaque_key) = self.idempotency_key(call, &request.request_id)?;
         let request_id =
             self.linearizable_request_id(id, call.deadline.arrived_at, deadline).await?;
         // The request time normally comes from the timestamp in the request ID. An opaque
@@ -85,13 +85,7 @@ impl Api {
             tokens: unconfirmed.recorded_tokens().to_vec(),
             ..unconfirmed.clone()
         };
-        // Fall back to `link_key` until the cluster supports gates. Before that feature level, some
-        // members may run a version that cannot verify links signed with `opt_in_link_key`.
-        let key = if self.supports_gates(deadline).await? {
-            &self.parts().opt_in_link_key
-        } else {
-            &self.parts().link_key
-        };
+        let key = &self.parts().opt_in_link_key;
         let principal = Principal::parse("link")?;
         let sign = |opt_in: &SetPreference| {
             key.sign_confirmation(&Proposal {
@@ -120,36 +114,13 @@ impl Api {
 
     /// Verifies a confirmation link and returns the opt-in that it contains.
     ///
-    /// Older links are signed with a key derived from the token key. Gates receive the token key
-    /// and could use it to forge such links. Older links are therefore rejected once the cluster's
-    /// feature level allows gates.
-    pub async fn verify_confirmation_link(
-        &self,
-        text: &str,
-        deadline: Instant,
-    ) -> Result<SetPreference, Failure> {
-        let mut signed = self.parts().opt_in_link_key.verify_confirmation(text);
-        if signed.is_none()
-            && let Some(legacy) = self.parts().link_key.verify_confirmation(text)
-        {
-            signed = (!self.supports_gates(deadline).await?).then_some(legacy);
-        }
+    /// The link's key is not derived from the token key, with which a gate could forge consent.
+    pub fn verify_confirmation_link(&self, text: &str) -> Result<SetPreference, Failure> {
+        let signed = self.parts().opt_in_link_key.verify_confirmation(text);
         match signed.map(|proposal| proposal.body) {
             Some(Body::SetPreference(set)) => Ok(set),
             _ => Err(Input::LinkUnknown.into()),
         }
-    }
-
-    /// Returns whether the feature level allows gates.
-    ///
-    /// A node that is lagging or replaying its log may see an outdated feature level. Before
-    /// returning `false`, this method therefore checks again with a linearizable read.
-    async fn supports_gates(&self, deadline: Instant) -> Result<bool, Failure> {
-        let (authority, caller) = (self.authority(), Caller::link(&[Permission::OptIn])?);
-        let requirement = Requirement::anywhere(Permission::OptIn);
-        let read = authority
-            .read(&caller, requirement, deadline, |state, _| Ok(state.supports(Feature::Gates)));
-        Ok(authority.supports(Feature::Gates) || read.await?)
     }
 
     /// Pairs each purpose with its description from the local registry, which may be stale.

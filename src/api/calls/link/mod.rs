@@ -8,8 +8,8 @@ mod confirm;
 use refrain_auth::{Caller, Permission, Requirement, Requirements};
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{
-    Access, Body, Feature, Millis, Namespace, Purpose, PurposeName, Rejection, ServiceName,
-    SetPreference, Signal, State, SubjectToken, TokenRole, TokensByNamespace,
+    Access, Body, Millis, Namespace, Purpose, PurposeName, Rejection, ServiceName, SetPreference,
+    Signal, State, SubjectToken, TokenRole, TokensByNamespace,
 };
 use refrain_proto::v1::{
     CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
@@ -123,28 +123,25 @@ impl Api {
             let tokens = tokenizer.lasting_tokens(&identifiers, true, &|one| state.is_stored(one));
             let (tokens, codes) = tokens?;
             let mut tokens = settings.own_parts(tokens)?;
-            if settings.shares_links && identifiers.len() > 1 {
+            if identifiers.len() > 1 {
                 codes.add_suffixes(&mut tokens);
             }
             Ok((
-                convert::writable_tokens(tokens, state.supports(Feature::AlternateTokens)),
-                state.supports(Feature::ChildLinks),
+                convert::writable_tokens(tokens),
                 LinkPurposes::resolve(state, &namespace, &purposes)?,
             ))
         });
-        let (tokens, with_parent, resolved) = read.await?;
+        let (tokens, resolved) = read.await?;
         let mut link = UnsubscribeLink { namespace, tokens, purposes };
         // Include the subject's tokens for the parent namespace, so that unsubscribing also shares
-        // the subject's identifiers with the family. Omit these tokens in two cases: when some
-        // members run a version that cannot parse them, and when the link would be too long for an
-        // email header.
+        // the subject's identifiers with the family. Omit these tokens if the link would be too
+        // long for an email header.
         let key = &self.parts().link_key;
         if key.sign_unsubscribe(&link).is_none() {
             link.tokens.iter_mut().for_each(|one| one.suffix = None);
         }
         let sign = |link: &UnsubscribeLink| {
-            let signed = with_parent.then(|| key.sign_unsubscribe(link)).flatten();
-            signed.or_else(|| {
+            key.sign_unsubscribe(link).or_else(|| {
                 let tokens = link.tokens.iter().map(SubjectToken::without_parent).collect();
                 key.sign_unsubscribe(&UnsubscribeLink { tokens, ..link.clone() })
             })

@@ -12,8 +12,7 @@ use futures::{FutureExt as _, Stream, StreamExt as _};
 use refrain_auth::{Permission, Requirements};
 use refrain_base::Pacer;
 use refrain_domain::{
-    Access, Feature, ProcessingReport, PurposeName, Rejection, ServiceName,
-    decision_id::DecisionScope,
+    Access, ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,
 };
 use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse};
 use tokio::time::Instant as Deadline;
@@ -129,11 +128,8 @@ impl Api {
         // The probe namespace contains only synthetic test traffic, so do not record its
         // violations.
         if !namespace.is_probe() {
-            let violations = {
-                let all_subjects = self.authority().supports(Feature::DetailedEvents);
-                let principal = call.caller.principal();
-                aggregate_violations(&namespace, &service, principal, &evaluated, all_subjects)
-            };
+            let principal = call.caller.principal();
+            let violations = aggregate_violations(&namespace, &service, principal, &evaluated);
             let report = (&service, u64::from(response.judged), violations);
             self.authority()
                 .report_violations(&call.caller, requirements(), report, deadline)

@@ -44,7 +44,6 @@ pub fn aggregate_violations(
     service: &ServiceName,
     reported_by: &Principal,
     evaluated: &[EvaluatedReport],
-    all_subjects: bool,
 ) -> Vec<Violations> {
     let mut open: BTreeMap<(PurposeName, ViolationKind), Violations> = BTreeMap::new();
     let mut full = Vec::new();
@@ -52,13 +51,8 @@ pub fn aggregate_violations(
         let ReportVerdict::Violation { kind, opt_out } = *verdict else {
             continue;
         };
-        // If the feature level allows it, record a sample for each of the subject's identifiers. An
-        // export can then find the violation by any of those identifiers.
-        let named = SubjectToken::identifiers(&report.tokens).take(if all_subjects {
-            usize::MAX
-        } else {
-            1
-        });
+        // With a sample for each identifier, an export finds the violation by any of them.
+        let named = SubjectToken::identifiers(&report.tokens);
         let samples =
             named.map(|tokens| Sample { token: tokens[0].clone(), at: report.at, opt_out });
         let violation = Violations {
@@ -75,7 +69,7 @@ pub fn aggregate_violations(
         match open.entry((report.purpose.clone(), kind)) {
             Entry::Vacant(entry) => drop(entry.insert(violation)),
             Entry::Occupied(mut existing) => {
-                let next = existing.get_mut().merge(violation, all_subjects);
+                let next = existing.get_mut().merge(violation);
                 full.extend(next.map(|next| existing.insert(next)));
             }
         }

@@ -6,7 +6,6 @@ use std::{collections::HashMap, iter};
 use crate::{
     change::Override,
     event::Event,
-    feature::Feature,
     ids::{EventId, Millis},
     limits,
     monitor::{DecisionPoint, ProcessingReport, Proof, ReportVerdict, ViolationKind},
@@ -325,9 +324,6 @@ impl PastRecords {
             event.tokens.iter().any(|named| named.subject.token == subject.token)
         };
         let tokens = tokens.iter().filter(is_named);
-        if !state.supports(Feature::Inheritance) {
-            return self.records.legacy_fold(&state.registry, (owner, partition), event, tokens);
-        }
         let named = state.named_by_opt_in(owner, event);
         self.records.fold(&state.registry, (owner, partition), event, tokens, named.as_deref())
     }

@@ -125,7 +125,7 @@ impl State {
             parent: if current.parent.is_none() { parent } else { None },
             phone_country: if current.phone_country.is_none() { later.phone_country } else { None },
         };
-        let is_empty = stricter.gpc_purposes.is_empty() && stricter.required_feature().is_none();
+        let is_empty = stricter.is_empty();
         Ok((!is_empty).then_some(stricter))
     }
 

@@ -169,12 +169,6 @@ fn evidence_is_destroyed_with_its_last_device() {
     }
 }
 
-#[test]
-fn unsupported_erasure_names_its_feature_level() {
-    let rejected = crate::State::default().check_erasure_support();
-    assert_eq!(rejected, Err(crate::Rejection::FeatureLevelNeeded { needed: 15 }));
-}
-
 /// Parses identifiers such as `email:1 account:2`.
 fn typed(text: &str) -> Vec<SubjectToken> {
     let parse = |one: &str| {

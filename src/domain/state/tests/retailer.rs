@@ -126,7 +126,7 @@ impl Retailer {
     /// for it only if the purpose denies by default.
     fn change_address(&mut self, customer: &mut Customer) {
         let purpose = Channel::Email.purpose();
-        let is_bounce = self.family.0.state.supports(Feature::Bounces);
+        let is_bounce = self.family.0.state.feature_level() >= MIN_SERVED_LEVEL;
         self.family.import_row(SHOP, &customer.addresses[0], purpose, is_bounce);
         customer.addresses[0].insert_str(0, "new.");
         assert!(self.family.link(SHOP, &customer.record()));

@@ -52,7 +52,7 @@ pub async fn render(
                     form method="post" action=(NAV_ITEM.path) {
                         input type="hidden" name="namespace" value=(namespace);
                         input type="hidden" name="id" value=(import.import_id);
-                        (reason_input(visitor, reason))
+                        (reason_input(reason))
                         button.quiet type="submit" { "Request approval" }
                     }
                 }

@@ -6,7 +6,6 @@ use maud::{Markup, html};
 use prost_types::Timestamp;
 use refrain_api::status::Input;
 use refrain_base::limits;
-use refrain_domain::Feature;
 use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
     Channel, EraseEvidenceRequest, Evidence, Identifier, Purpose, ReadEvidenceRequest, Receipt,
@@ -73,21 +72,19 @@ pub fn opt_out_form(
             form #opt-out method="post" action="/console/person/opt-out" {
                 (person.hidden_inputs())
                 input type="hidden" name="nonce" value=(nonce);
-                @if visitor.web.authority().supports(Feature::Channels) {
-                    label { "Received by"
-                        select name="channel" required {
-                            option value="" { "Select a channel" }
-                            @for (name, channel) in channels() {
-                                option value=(name) selected[name == value("channel")] {
-                                    (labels::channel(channel))
-                                }
+                label { "Received by"
+                    select name="channel" required {
+                        option value="" { "Select a channel" }
+                        @for (name, channel) in channels() {
+                            option value=(name) selected[name == value("channel")] {
+                                (labels::channel(channel))
                             }
                         }
                     }
-                    label { "Ticket reference " small { "Optional. Stored encrypted." }
-                        input name="reference" value=(value("reference")) maxlength="1024"
-                            autocomplete="off";
-                    }
+                }
+                label { "Ticket reference " small { "Optional. Stored encrypted." }
+                    input name="reference" value=(value("reference")) maxlength="1024"
+                        autocomplete="off";
                 }
                 label { "Date of request " small { "Leave empty for today." }
                     input type="date" name="requested_on" value=(value("requested_on"))

@@ -218,7 +218,7 @@ async fn lookup_result(
                     (consent::form(visitor, person, &preferences, (&purposes, &others), entered))
                 }
                 @if can_link { (address::form(person, entered)) }
-                @if can_unlink { (unlink::form(visitor, person, entered)) }
+                @if can_unlink { (unlink::form(person, entered)) }
                 @if can_erase { (erase_form(person)) }
                 @if can_erase_person { (erasure::form(person, entered)) }
             }

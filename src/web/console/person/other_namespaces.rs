@@ -6,7 +6,7 @@ use refrain_auth::{
     Permission::{Audit, Check},
     Requirement,
 };
-use refrain_domain::{Feature, Namespace, Token};
+use refrain_domain::{Namespace, Token};
 use refrain_formats::labels;
 
 use super::{
@@ -86,8 +86,8 @@ pub async fn search(
             // `last_revision_of` would include the parent, which the user may not be able to see.
             let tokens = web.tokens_at(state, namespace, &identifiers)?;
             let is_child = is_child_of(namespace, &current);
-            let is_sibling = state.supports(Feature::Inheritance)
-                && (state.parent(&current)).is_some_and(|(_, name)| is_child_of(namespace, &name));
+            let is_sibling =
+                state.parent(&current).is_some_and(|(_, name)| is_child_of(namespace, &name));
             let is_related = is_child || is_sibling || is_child_of(&current, namespace);
             if let Some(other) = unless_linked_to
                 && (is_related || visitor.has_all_purposes(Audit, namespace.as_str()))

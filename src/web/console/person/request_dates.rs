@@ -9,7 +9,7 @@ use prost_types::Timestamp;
 use refrain_api::{convert, status::Failure};
 use refrain_auth::Permission;
 use refrain_domain::{
-    Change, Derivation, Event, EventId, Feature, Namespace, PurposeName, Registry, Signal,
+    Change, Derivation, Event, EventId, Namespace, PurposeName, Registry, Signal,
 };
 use refrain_formats::labels;
 use refrain_proto::v1::GetPreferencesResponse;
@@ -28,8 +28,6 @@ pub struct RequestDates {
     own: Vec<Event>,
     is_complete: bool,
     may_see_links: bool,
-    /// Whether an opt-in in the parent revokes the parent's opt-outs here.
-    parent_revokes: bool,
 }
 
 impl RequestDates {
@@ -55,7 +53,6 @@ impl RequestDates {
             own: Vec::new(),
             is_complete,
             may_see_links: visitor.has_all_purposes(Permission::Audit, &person.namespace),
-            parent_revokes: !visitor.web.authority().supports(Feature::Inheritance),
         };
         own.retain(|event| {
             let origin = dates.origin(event);
@@ -98,13 +95,14 @@ impl RequestDates {
         changes.sort_by_key(|(event, _, change)| (event.stated_at(*change), event.revision));
         let (mut opt_ins, mut opt_outs) = (BTreeSet::new(), Vec::new());
         for (event, name, change) in changes.into_iter().rev() {
-            let is_local = event.namespace == self.namespace;
-            let revokes = |&(opt_in, is_local_opt_in): &(&PurposeName, bool)| {
-                (is_local_opt_in || !is_local && self.parent_revokes)
-                    && (registry.is_within(opt_in, name) || !registry.is_within(purpose, name))
+            let revokes = |opt_in: &&PurposeName| {
+                registry.is_within(opt_in, name) || !registry.is_within(purpose, name)
             };
             if change == Change::OptIn {
-                opt_ins.insert((name, is_local));
+                // An opt-in in the parent revokes nothing here.
+                if event.namespace == self.namespace {
+                    opt_ins.insert(name);
+                }
             } else if !opt_ins.iter().any(revokes) {
                 opt_outs.push(event);
             }

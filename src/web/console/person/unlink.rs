@@ -12,7 +12,7 @@ use crate::{
 
 pub const PATH: &str = "/console/person/unlink";
 
-pub fn form(visitor: &Visitor, person: &PersonQuery, entered: &Fields) -> Markup {
+pub fn form(person: &PersonQuery, entered: &Fields) -> Markup {
     let is_open = entered.has("unlink");
     html! {
         details open[is_open] {
@@ -31,7 +31,7 @@ pub fn form(visitor: &Visitor, person: &PersonQuery, entered: &Fields) -> Markup
                         input name=(name) value=(entered.get(&name)) maxlength="512" autocomplete="off";
                     }
                 }
-                (changes::reason_input(visitor, if is_open { entered.get("reason") } else { "" }))
+                (changes::reason_input(if is_open { entered.get("reason") } else { "" }))
                 button.quiet type="submit" { "Request approval" }
             }
         }

@@ -45,14 +45,14 @@ pub fn render(
                     }
                     "."
                 }
-                @if visitor.can_edit_purposes() { (form(visitor, fields, needs_approval)) }
+                @if visitor.can_edit_purposes() { (form(fields, needs_approval)) }
                 (table("Schema floors", &["Name in code", "Schema floor"], rows))
             }
         }
     }
 }
 
-fn form(visitor: &Visitor, fields: &Fields, needs_approval: bool) -> Markup {
+fn form(fields: &Fields, needs_approval: bool) -> Markup {
     html! {
         form method="post" action=(NAV_ITEM.path) {
             div.row {
@@ -63,7 +63,7 @@ fn form(visitor: &Visitor, fields: &Fields, needs_approval: bool) -> Markup {
                     input name="version" inputmode="numeric" required value=(fields.get("version"));
                 }
             }
-            (changes::buttons(visitor, fields, needs_approval && fields.has("version")))
+            (changes::buttons(fields, needs_approval && fields.has("version")))
         }
     }
 }

@@ -179,7 +179,7 @@ pub fn render(
                         "I understand that everyone who consented must consent again"
                     }
                 }
-                (changes::buttons(visitor, fields, needs_approval && fields.has("rule")))
+                (changes::buttons(fields, needs_approval && fields.has("rule")))
             }
         }
     }

@@ -48,14 +48,6 @@ impl State {
             && self.is_forgotten(id, token)
     }
 
-    /// Fails if the cluster's feature level does not support erasures.
-    pub fn check_erasure_support(&self) -> Result<(), Rejection> {
-        if self.supports(Feature::Erasure) {
-            return Ok(());
-        }
-        Err(Rejection::FeatureLevelNeeded { needed: Feature::Erasure.level() })
-    }
-
     /// Returns an erasure's scope. Fails if it differs from the scope that the caller confirmed.
     pub fn confirmed_scope(&self, erase: &ErasePerson) -> Result<ErasureScope, Rejection> {
         let scope = self.erasure_scope(erase)?;

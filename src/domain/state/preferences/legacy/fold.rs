@@ -45,7 +45,7 @@ impl State {
 }
 
 impl Records {
-    pub fn legacy_fold<'a>(
+    fn legacy_fold<'a>(
         &mut self,
         registry: &Registry,
         (owner, partition): (NamespaceId, NamespaceId),

@@ -175,25 +175,6 @@ impl State {
     pub fn legacy_are_linked(&self, id: NamespaceId, tokens: &[SubjectToken]) -> bool {
         self.persons(id, tokens).iter().any(|person| person.len() > 1)
     }
-
-    /// Returns whether the limit on a person's identifiers blocks any part of a link, in its own
-    /// namespace, the parent or a child.
-    pub fn limit_blocks(&self, link: &LinkIdentifiers) -> Result<bool, Rejection> {
-        if self.supports(Feature::Inheritance) {
-            return Ok(false);
-        }
-        let id = self.namespaces.id(&link.namespace)?;
-        let blocks = |id, tokens: &[SubjectToken]| self.would_link_pairs(id, tokens).1.is_some();
-        let in_parent = self.namespaces.parent_with_name(id).is_some_and(|(parent, _)| {
-            let tokens = link.tokens.iter().filter_map(|own| own.in_parent(parent.0));
-            blocks(parent, &tokens.collect::<Vec<_>>())
-        });
-        let in_child = link
-            .children
-            .iter()
-            .any(|(name, tokens)| self.child(id, name).is_some_and(|id| blocks(id, tokens)));
-        Ok(blocks(id, &link.tokens) || in_parent || in_child)
-    }
 }
 
 impl Apply<'_> {

@@ -13,8 +13,8 @@ use crate::state::preferences::store::record::{Key, Statement, StatementKind};
 use crate::state::preferences::store::records::{StatementSet, SubjectRecords};
 use crate::state::{State, registry::NamespaceId};
 use crate::{
-    Event, EventId, Feature, Millis, Namespace, PurposeName, Rejection, Revision, SubjectToken,
-    Token, check_tokens, registry::PurposeId,
+    Event, EventId, Millis, Namespace, PurposeName, Rejection, Revision, SubjectToken, Token,
+    check_tokens, registry::PurposeId,
 };
 
 /// A span of time that includes `start` and excludes `end`.
@@ -59,9 +59,6 @@ impl State {
         namespace: &Namespace,
         purpose: &PurposeName,
     ) -> Result<PeriodQuery<'_>, Rejection> {
-        if !self.supports(Feature::Inheritance) {
-            return Err(Rejection::FeatureLevelNeeded { needed: Feature::Inheritance.level() });
-        }
         let namespace = self.namespaces.id(namespace)?;
         if purpose.is_root() || self.purpose(purpose)?.1.essential {
             let why = "an audit needs one purpose that is not essential, such as marketing.email";

@@ -482,19 +482,13 @@ impl State {
         let id = namespaces.by_name.get(namespace).copied();
         let parent = id.and_then(|id| namespaces.parent_with_name(id));
         let types = id.map(|id| namespaces.type_rules(id, self.knows_all_types()));
-        let mut types = types.unwrap_or_default();
-        types.has_id_spellings = self.supports(Feature::IdSpellings);
         TokenSettings {
             namespace: namespace.clone(),
             index: id.map(|id| id.0),
             parent: parent.map(|(id, name)| (id.0, name)),
             country: id.and_then(|id| namespaces.phone_country(id)),
-            types,
+            types: types.unwrap_or_default(),
             children: Vec::new(),
-            has_roles: self.supports(Feature::AlternateTokens),
-            links_children: self.supports(Feature::ChildLinks),
-            is_verified: self.supports(Feature::SettingsDigest),
-            shares_links: self.supports(Feature::Inheritance),
         }
     }
 

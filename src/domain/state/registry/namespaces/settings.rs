@@ -336,7 +336,7 @@ impl Apply<'_> {
 
     pub fn settings_event(&self, settings: NamespaceSettings) -> Event {
         let namespace = settings.namespace.clone();
-        let detail = if settings.required_feature().is_some() {
+        let detail = if settings.has_non_gpc_settings() {
             Detail::Configured(Box::new(settings))
         } else {
             Detail::Settings(settings.gpc_purposes)

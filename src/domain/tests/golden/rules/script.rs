@@ -179,8 +179,6 @@ impl Script {
 
     /// Builds a command whose time and event ID are not assigned yet.
     fn command(&self, principal: &str, body: Body) -> Command {
-        let needed = body.required_feature().map_or(1, Feature::level);
-        assert!(needed <= self.level, "no leader accepts {body:?} at level {}", self.level);
         let namespace = body.subject_namespace().filter(|_| self.level >= 13);
         let digest = namespace.map(|namespace| self.state.token_settings(namespace).digest());
         let principal = Principal::parse(principal).unwrap();

@@ -235,7 +235,7 @@ impl Cluster {
             expressed_at: time(ago),
             children: children.clone(),
             is_bounce: matches!(action, Action::Import(List::Bounces, ..))
-                && self.harness.state.supports(Feature::Bounces),
+                && self.harness.state.feature_level() >= MIN_SERVED_LEVEL,
         };
         let body = match action {
             Action::OptOut(purpose, region) => Body::SetPreference(SetPreference {
