@@ -59,7 +59,7 @@ enum Expected {
 
 /// For each kind of file: a path pattern with at most one `*`, the expected outcome, and the
 /// rationale.
-const KINDS: [(&str, Expected, &str); 23] = [
+const KINDS: [(&str, Expected, &str); 22] = [
     ("identity", Expected::Reject("identity is damaged"), "stores the node's identity"),
     ("vote", Expected::Reject("vote is damaged"), "a node that forgets its vote could vote twice"),
     ("log.mark", Expected::Either("log.mark is damaged"), "one valid slot is enough"),
@@ -95,7 +95,6 @@ const KINDS: [(&str, Expected, &str); 23] = [
         Expected::Either("journal/evidence/"),
         "replay repairs evidence after the snapshot",
     ),
-    (Expected::Repair, "only its presence matters, and the state records the same fact"),
     ("stamp_secrets", Expected::Repair, "a new key replaces it"),
     ("journal_secrets", Expected::Repair, "a new key replaces it"),
     (
