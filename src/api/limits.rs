@@ -111,7 +111,7 @@ pub const REPORT_PAUSE_FACTOR: u32 = 19;
 /// Maximum size of a batch that is evaluated under the state lock. A larger batch is evaluated on a
 /// clone of the state.
 pub const CHECKS_PER_LOCK: usize = 128;
-/// Number of identifiers that are hashed together. A time slice ends only between such groups.
+/// Number of identifiers that are evaluated in one step. A time slice ends only between steps.
 pub const IDENTIFIERS_PER_GROUP: usize = 128;
 /// Maximum size of a check that waits in a stream, in bytes. Every valid check is smaller.
 pub const MAX_QUEUED_CHECK_BYTES: usize = 16 << 10;

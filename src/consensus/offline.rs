@@ -107,7 +107,8 @@ impl StoppedNode {
         let bytes = Bytes::from(self.files.read(&path::entries(number)).ok()??);
         let tile = self.files.read(&path::tile(0, number)).ok()??;
         let leaves = tiles::entries(&bytes, BUNDLE_EVENTS)?;
-        let is_intact = tiles::entry_hashes(leaves.iter().copied()).as_flattened() == tile;
+        let hashes: Vec<_> = leaves.iter().copied().map(tiles::entry_hash).collect();
+        let is_intact = hashes.as_flattened() == tile;
         is_intact.then(|| leaves.iter().map(|leaf| bytes.slice_ref(leaf)).collect())
     }
 

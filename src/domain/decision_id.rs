@@ -1,13 +1,14 @@
 //! Decision IDs: authenticated tokens that prove a past decision without the need to log every
 //! check.
 
-use std::{iter, slice, vec};
+use std::slice;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use refrain_sha256::{Digest, Hmac, Tags};
+use hmac::{Hmac, Mac as _};
+use sha2::Sha256;
 
-use super::{derived_key::MAC_BYTES, token::derive};
+use super::derived_key::{DerivedKey, MAC_BYTES};
 use crate::{Decision, Millis, Namespace, PurposeName, Revision, SubjectToken, TokenRole, limits};
 
 /// The format version, stored in the first byte of an ID.
@@ -24,7 +25,7 @@ const KEY_CONTEXT: &[u8] = b"refrain decision id 1";
 
 /// The MAC key for decision IDs. It is derived from the cluster's token key, so any node can verify
 /// an ID issued by another.
-pub struct DecisionKey(Hmac);
+pub struct DecisionKey(DerivedKey);
 
 /// The inputs of a check. A decision ID is valid only for the scope that it was issued for.
 pub struct DecisionScope<'a> {
@@ -48,7 +49,7 @@ pub struct DecisionResult {
 
 impl DecisionKey {
     pub fn derive(token_key: &[u8; 32]) -> Self {
-        Self(Hmac::new(&derive(token_key, KEY_CONTEXT)))
+        Self(DerivedKey::new(token_key, KEY_CONTEXT))
     }
 
     /// Returns the ID for a decision, as 56 base64url characters.
@@ -70,10 +71,9 @@ impl DecisionKey {
         payload: [u8; PAYLOAD_BYTES],
         scope: &DecisionScope<'_>,
     ) -> DecisionIssuer {
-        let mut prefix = self.0.clone();
-        prefix.update(payload);
+        let mut prefix = self.0.mac().chain_update(payload);
         for text in [scope.namespace.as_str(), scope.purpose.as_str(), scope.service] {
-            prefix.update((text.len() as u64).to_be_bytes());
+            prefix.update(&(text.len() as u64).to_be_bytes());
             prefix.update(text.as_bytes());
         }
         DecisionIssuer { payload, prefix }
@@ -105,16 +105,35 @@ impl DecisionKey {
 pub struct DecisionIssuer {
     payload: [u8; PAYLOAD_BYTES],
     /// The MAC state after everything except the tokens.
-    prefix: Hmac,
+    prefix: Hmac<Sha256>,
 }
 
 impl DecisionIssuer {
     /// Returns the ID for a subject. See [`DecisionKey::issue`] for the format.
     pub fn issue(&self, tokens: &[SubjectToken]) -> String {
         let mut id = String::new();
-        let macs = mac_scopes(tokens).map(|tokens| self.mac(tokens));
-        write_id(&self.payload, macs, &mut id);
+        self.issue_into(tokens, &mut id);
         id
+    }
+
+    /// Like [`Self::issue`], but replaces the contents of `id`.
+    pub fn issue_into(&self, tokens: &[SubjectToken], id: &mut String) {
+        let mut bytes = [0; PAYLOAD_BYTES + MAC_BYTES];
+        bytes[..PAYLOAD_BYTES].copy_from_slice(&self.payload);
+        bytes[PAYLOAD_BYTES..].copy_from_slice(&self.mac(tokens)[..MAC_BYTES]);
+        let mut text = [0; (PAYLOAD_BYTES + MAC_BYTES) / 3 * 4];
+        // The buffer has the exact length of the encoding, which is ASCII.
+        let length = URL_SAFE_NO_PAD.encode_slice(bytes, &mut text);
+        id.clear();
+        id.push_str(std::str::from_utf8(&text[..length.unwrap_or_default()]).unwrap_or_default());
+        if (2..=limits::MAX_IDENTIFIERS).contains(&primary(tokens).count()) {
+            let mut tags = Vec::new();
+            for single in primary(tokens) {
+                tags.extend_from_slice(&self.mac(slice::from_ref(single))[..TAG_BYTES]);
+            }
+            id.push('.');
+            URL_SAFE_NO_PAD.encode_string(tags, id);
+        }
     }
 
     /// Returns `Some` if `tags` contains a valid tag for every identifier in `tokens`.
@@ -131,101 +150,23 @@ impl DecisionIssuer {
         primary(tokens).all(is_tagged).then_some(())
     }
 
-    fn mac(&self, tokens: &[SubjectToken]) -> Digest {
+    /// Completes the MAC with the primary tokens in ascending order.
+    fn mac(&self, tokens: &[SubjectToken]) -> [u8; 32] {
         let mut mac = self.prefix.clone();
-        with_mac_input(tokens, |input| mac.update(input));
-        mac.finish()
-    }
-}
-
-/// A batch of IDs whose MACs are computed together.
-pub struct PendingIds {
-    /// The payload of each ID, and the number of its MACs.
-    ids: Vec<([u8; PAYLOAD_BYTES], usize)>,
-    macs: Tags,
-}
-
-impl PendingIds {
-    pub fn with_capacity(ids: usize) -> Self {
-        Self { ids: Vec::with_capacity(ids), macs: Tags::with_capacity(ids) }
-    }
-
-    /// Adds the ID that [`DecisionIssuer::issue`] would return.
-    pub fn push(&mut self, issuer: &DecisionIssuer, tokens: &[SubjectToken]) {
-        let mut count = 0;
-        for tokens in mac_scopes(tokens) {
-            with_mac_input(tokens, |input| self.macs.push(&issuer.prefix, input));
-            count += 1;
+        let encoded = || primary(tokens).map(|subject| subject.token.to_bytes());
+        if let (Some(only), None) = (encoded().next(), encoded().nth(1)) {
+            mac.update(&only);
+        } else {
+            let mut sorted: Vec<_> = encoded().collect();
+            sorted.sort_unstable();
+            mac.update(sorted.as_flattened());
         }
-        self.ids.push((issuer.payload, count));
-    }
-
-    pub fn issue(self) -> IssuedIds {
-        IssuedIds { ids: self.ids.into_iter(), macs: self.macs.finish().into_iter() }
-    }
-}
-
-/// The IDs of a batch, in the order in which they were added.
-pub struct IssuedIds {
-    ids: vec::IntoIter<([u8; PAYLOAD_BYTES], usize)>,
-    macs: vec::IntoIter<Digest>,
-}
-
-impl IssuedIds {
-    /// Replaces `id` with the next ID, or clears it if there is none.
-    pub fn write_next(&mut self, id: &mut String) {
-        id.clear();
-        if let Some((payload, count)) = self.ids.next() {
-            write_id(&payload, self.macs.by_ref().take(count), id);
-        }
-    }
-}
-
-/// Returns the tokens that each MAC of an ID covers: the whole subject, followed by each identifier
-/// if there are several.
-fn mac_scopes(tokens: &[SubjectToken]) -> impl Iterator<Item = &[SubjectToken]> {
-    let is_tagged = (2..=limits::MAX_IDENTIFIERS).contains(&primary(tokens).count());
-    let tagged = primary(if is_tagged { tokens } else { &[] });
-    iter::once(tokens).chain(tagged.map(slice::from_ref))
-}
-
-/// Calls `visit` with the end of a MAC's message: the primary tokens in ascending order.
-fn with_mac_input(tokens: &[SubjectToken], visit: impl FnOnce(&[u8])) {
-    let encoded = || primary(tokens).map(|subject| subject.token.to_bytes());
-    if let (Some(only), None) = (encoded().next(), encoded().nth(1)) {
-        return visit(&only);
-    }
-    let mut sorted: Vec<_> = encoded().collect();
-    sorted.sort_unstable();
-    visit(sorted.as_flattened());
-}
-
-/// Appends an ID to `id`. `macs` are in the order of [`mac_scopes`].
-fn write_id(
-    payload: &[u8; PAYLOAD_BYTES],
-    mut macs: impl Iterator<Item = Digest>,
-    id: &mut String,
-) {
-    let Some(mac) = macs.next() else {
-        return;
-    };
-    let mut bytes = [0; PAYLOAD_BYTES + MAC_BYTES];
-    bytes[..PAYLOAD_BYTES].copy_from_slice(payload);
-    bytes[PAYLOAD_BYTES..].copy_from_slice(&mac[..MAC_BYTES]);
-    let mut text = [0; (PAYLOAD_BYTES + MAC_BYTES) / 3 * 4];
-    // The buffer has the exact length of the encoding, which is ASCII.
-    let length = URL_SAFE_NO_PAD.encode_slice(bytes, &mut text);
-    id.push_str(std::str::from_utf8(&text[..length.unwrap_or_default()]).unwrap_or_default());
-    let mut tags = Vec::new();
-    macs.for_each(|mac| tags.extend_from_slice(&mac[..TAG_BYTES]));
-    if !tags.is_empty() {
-        id.push('.');
-        URL_SAFE_NO_PAD.encode_string(tags, id);
+        mac.finalize().into_bytes().into()
     }
 }
 
 /// Returns the primary token of each identifier.
-fn primary(tokens: &[SubjectToken]) -> impl Iterator<Item = &SubjectToken> + Clone {
+fn primary(tokens: &[SubjectToken]) -> impl Iterator<Item = &SubjectToken> {
     tokens.iter().filter(|token| token.role == TokenRole::Primary)
 }
 
@@ -276,37 +217,6 @@ mod tests {
     }
 
     #[test]
-    fn batch_has_the_same_ids_as_single_decisions() {
-        let key = DecisionKey::derive(&[7; 32]);
-        let (mut pending, mut expected) = (PendingIds::with_capacity(0), Vec::new());
-        for count in (1..=17).chain([1, 1]) {
-            let mut tokens: Vec<_> = (0..count).rev().map(token).collect();
-            tokens.extend(
-                (count % 2 == 1).then(|| SubjectToken { role: TokenRole::Alternate, ..token(99) }),
-            );
-            let scope = DecisionScope {
-                namespace: &Namespace::default_namespace(),
-                tokens: &tokens,
-                purpose: &PurposeName::parse("sale").expect("purpose"),
-                service: &"mail".repeat(count.into()),
-            };
-            let result = DecisionResult {
-                node: 1,
-                revision: count.into(),
-                evaluated_at: Millis(2),
-                decision: Decision::Deny,
-            };
-            pending.push(&key.issuer(&scope, &result), &tokens);
-            expected.push(key.issue(&scope, &result));
-        }
-        let (mut issued, mut id) = (pending.issue(), String::new());
-        for expected in expected {
-            issued.write_next(&mut id);
-            assert_eq!(id, expected);
-        }
-    }
-
-    #[test]
     fn id_is_valid_only_for_its_scope() {
         let key = DecisionKey::derive(&[7; 32]);
         let namespace = Namespace::default_namespace();
@@ -347,6 +257,9 @@ mod tests {
         assert_eq!(key.verify(&longest, &with_tokens(&max_tokens[7..9])), Some(result));
         let single_id = key.issue(&with_tokens(&tokens[..1]), &result);
         assert_eq!(single_id.len(), 56);
+        let mut reused = longest;
+        key.issuer(&scope, &result).issue_into(&tokens[..1], &mut reused);
+        assert_eq!(reused, single_id);
         assert_eq!(key.verify(&single_id, &with_tokens(&tokens)), None);
 
         let other = DecisionScope { service: "mailer2", ..scope };

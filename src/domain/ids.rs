@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use refrain_sha256::Sha256;
+use sha2::{Digest as _, Sha256};
 use uuid::{Builder, Uuid};
 
 use super::{limits, names::Principal, rejection::Rejection, token::TokenKey};
@@ -46,7 +46,7 @@ impl EventId {
     /// `self`.
     #[must_use]
     pub fn derive(self, ordinal: u64) -> Self {
-        let digest = Sha256::digest(&[self.0.as_bytes(), &ordinal.to_be_bytes()]);
+        let digest = Sha256::new_with_prefix(self.0).chain_update(ordinal.to_be_bytes()).finalize();
         let mut random = [0; 10];
         random.copy_from_slice(&digest[..10]);
         Self::new(self.timestamp(), random)

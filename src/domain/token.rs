@@ -3,9 +3,8 @@
 
 use std::fmt;
 
-use hmac::{Hmac, Mac as _};
-use refrain_sha256 as sha256;
-use sha2::Sha256;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::names::{IdentifierType, Namespace};
@@ -214,12 +213,12 @@ pub struct KeyFingerprint(pub [u8; 16]);
 pub struct TokenKey {
     secret: Zeroizing<[u8; 32]>,
     /// The pre-keyed HMAC state. Cloning it saves about a third of the cost of each HMAC.
-    keyed: sha256::Hmac,
+    keyed: Hmac<Sha256>,
 }
 
 impl TokenKey {
     pub fn new(secret: [u8; 32]) -> Self {
-        Self { keyed: sha256::Hmac::new(&secret), secret: Zeroizing::new(secret) }
+        Self { keyed: keyed(&secret), secret: Zeroizing::new(secret) }
     }
 
     /// Returns the raw secret for gates, which compute tokens locally.
@@ -238,21 +237,9 @@ impl TokenKey {
         identifier_type: &IdentifierType,
         value_sha256: &[u8; 32],
     ) -> Token {
-        let mut mac = self.token_prefix(namespace, identifier_type);
-        mac.update(value_sha256);
-        Token::current(first_half(&mac.finish()))
-    }
-
-    /// Returns the state of a token's HMAC before its third and last part, the value's hash.
-    pub(crate) fn token_prefix(
-        &self,
-        namespace: &Namespace,
-        identifier_type: &IdentifierType,
-    ) -> sha256::Hmac {
-        let names = [namespace.as_str(), identifier_type.as_str()];
-        let mut mac = self.start(&names.map(str::as_bytes));
-        mac.update(32_u32.to_be_bytes());
-        mac
+        let [namespace, identifier_type] =
+            [namespace.as_str(), identifier_type.as_str()].map(str::as_bytes);
+        Token::current(self.mac(&[namespace, identifier_type, value_sha256]))
     }
 
     /// Derives an independent key for `usage`.
@@ -266,16 +253,12 @@ impl TokenKey {
     /// For domain separation, each use of this function must pass a different number of parts.
     /// Subject tokens have three.
     pub(crate) fn mac(&self, parts: &[&[u8]]) -> [u8; 16] {
-        first_half(&self.start(parts).finish())
-    }
-
-    fn start(&self, parts: &[&[u8]]) -> sha256::Hmac {
         let mut mac = self.keyed.clone();
         for part in parts {
-            mac.update(u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
+            mac.update(&u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
             mac.update(part);
         }
-        mac
+        first_half(&mac.finalize().into_bytes().into())
     }
 }
 
@@ -300,7 +283,7 @@ fn from_hex<const N: usize>(digits: &str) -> Option<[u8; N]> {
 
 /// Returns the SHA-256 of a normalized value, the input to [`TokenKey::token`].
 pub fn value_sha256(normalized: &str) -> [u8; 32] {
-    sha256::Sha256::digest(&[normalized.as_bytes()])
+    Sha256::digest(normalized).into()
 }
 
 /// Returns an HMAC-SHA-256 instance initialized with a 32-byte key.
@@ -390,7 +373,7 @@ mod tests {
     #[test]
     fn keyed_matches_standard_hmac() {
         let key = [3; 32];
-        let mut plain = <Hmac<Sha256> as hmac::Mac>::new_from_slice(&key).unwrap();
+        let mut plain = Hmac::<Sha256>::new_from_slice(&key).unwrap();
         plain.update(b"x");
         let mut ours = keyed(&key);
         ours.update(b"x");

@@ -4,10 +4,11 @@
 //! An identifier's primary token must never change, because callers store it. Other spellings and
 //! type names add further tokens.
 
-mod batch;
 mod names;
 mod placeholder;
 mod review;
+
+use std::ops::Range;
 
 use refrain_proto::v1::{Identifier, identifier::Form};
 use sha2::{Digest as _, Sha256};
@@ -178,8 +179,28 @@ impl Tokenizer<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let (tokens, _) = self.derive(identifiers, None, false)?;
-        self.finish(tokens, identifiers, true)
+        let mut tokens = Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
+        self.append_tokens(identifiers, &mut tokens)?;
+        Ok(tokens)
+    }
+
+    /// Like [`Self::tokens`], but appends to `tokens`, so that the subjects of a batch share one
+    /// allocation. Returns the range of the subject's tokens. A failure can leave unused tokens.
+    pub fn append_tokens<'i, I>(
+        &self,
+        identifiers: &'i [I],
+        tokens: &mut Vec<SubjectToken>,
+    ) -> Result<Range<usize>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        let start = tokens.len();
+        self.derive(identifiers, None, false, tokens)?;
+        if tokens.len() != start + 1 {
+            let own = self.finish(tokens.split_off(start), identifiers, true)?;
+            tokens.extend(own);
+        }
+        Ok(start..tokens.len())
     }
 
     /// Returns the tokens to record if `is_write` is set, and otherwise those to hand out.
@@ -197,7 +218,8 @@ impl Tokenizer<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let (tokens, codes) = self.derive(identifiers, Some(is_stored), is_write)?;
+        let mut tokens = Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
+        let codes = self.derive(identifiers, Some(is_stored), is_write, &mut tokens)?;
         Ok((self.finish(tokens, identifiers, is_write)?, codes))
     }
 
@@ -219,18 +241,17 @@ impl Tokenizer<'_> {
         distinct(tokens)
     }
 
-    /// Returns the tokens of every spelling, unless `is_stored` is given.
+    /// Appends the tokens of every spelling, unless `is_stored` is given.
     fn derive<'i, I>(
         &self,
         identifiers: &'i [I],
         is_stored: Option<IsStored<'_>>,
         is_write: bool,
-    ) -> Result<(Vec<SubjectToken>, CallingCodes), Rejection>
+        tokens: &mut Vec<SubjectToken>,
+    ) -> Result<CallingCodes, Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let mut tokens: Vec<SubjectToken> =
-            Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
         let mut codes = CallingCodes::default();
         self.parse(identifiers, |identifier_type, source| {
             let code = match (identifier_type.as_str(), &source) {
@@ -271,7 +292,7 @@ impl Tokenizer<'_> {
             }
             tokens.push(subject);
         })?;
-        Ok((tokens, codes))
+        Ok(codes)
     }
 
     /// Validates and normalizes a subject's identifiers, and calls `visit` once for each token.
@@ -443,12 +464,39 @@ pub fn dedup_tokens(mut tokens: Vec<SubjectToken>) -> Vec<SubjectToken> {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
+    use proptest::{collection::vec, prelude::*};
 
     use super::*;
     use crate::normalize::spellings;
 
+    /// Few distinct values, so that a subject often has duplicates.
+    fn identifiers() -> impl Strategy<Value = Identifier> {
+        let forms = prop_oneof![
+            ("email", " ?[aAé]{1,2}@b\\.de\\.?".prop_map(Form::Value)),
+            ("phone", "(\\+1)?202555010[01]".prop_map(Form::Value)),
+            ("device|sha256_email", "null|0{32}|[aA]{32}|a{64}".prop_map(Form::Value)),
+            ("email|account|X", ".{0,3}".prop_map(Form::Value)),
+        ];
+        forms.prop_map(|(r#type, form)| Identifier { r#type, form: Some(form) })
+    }
+
     proptest! {
+        #[test]
+        fn appended_tokens_do_not_depend_on_other_subjects(
+            subjects in vec(vec(identifiers(), 0..4), 0..8),
+        ) {
+            let (key, namespace) = (TokenKey::new([7; 32]), Namespace::default_namespace());
+            let settings = crate::State::default().read_settings(&namespace);
+            let tokenizer = settings.tokenizer(&key);
+            let mut tokens = Vec::new();
+            let ranges: Vec<_> =
+                subjects.iter().map(|one| tokenizer.append_tokens(one, &mut tokens)).collect();
+            for (subject, range) in subjects.iter().zip(ranges) {
+                let appended = range.map(|range| tokens[range].to_vec());
+                prop_assert_eq!(appended, tokenizer.tokens(subject));
+            }
+        }
+
         #[test]
         fn address_is_hashed_in_its_normalized_form(
             raw in "[a-cB0-1._+ -]{0,4}@[a-cB0-1._-]{0,3}(xn--)?[a-cB0.]{0,3}",

@@ -6,7 +6,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use md5::{Digest as _, Md5};
 use refrain_domain::{Region, escaped, is_plain_address, national_suffix};
 use refrain_proto::v1::{Identifier, identifier::Form};
-use sha2::{Digest as _, Sha256};
+use sha2::Sha256;
 
 use super::{
     Input, TableError,

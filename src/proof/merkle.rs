@@ -1,6 +1,6 @@
 //! Merkle tree hashing with SHA-256, as specified in RFC 6962, section 2.1.
 
-use refrain_sha256::{Hashes, Sha256};
+use sha2::{Digest as _, Sha256};
 
 pub type Hash = [u8; 32];
 
@@ -9,27 +9,15 @@ const NODE_PREFIX: u8 = 1;
 
 /// Returns the root hash of the empty tree.
 pub fn empty_root() -> Hash {
-    Sha256::digest(&[])
+    Sha256::digest([]).into()
 }
 
 pub fn leaf_hash(leaf: &[u8]) -> Hash {
-    Sha256::digest(&[&[LEAF_PREFIX], leaf])
-}
-
-/// Returns the [`leaf_hash`] of each leaf.
-pub(crate) fn leaf_hashes<'a>(leaves: impl ExactSizeIterator<Item = &'a [u8]>) -> Vec<Hash> {
-    hash_each(LEAF_PREFIX, leaves)
+    Sha256::new_with_prefix([LEAF_PREFIX]).chain_update(leaf).finalize().into()
 }
 
 pub fn node_hash(left: &Hash, right: &Hash) -> Hash {
-    Sha256::digest(&[&[NODE_PREFIX], left, right])
-}
-
-fn hash_each<'a>(prefix: u8, messages: impl ExactSizeIterator<Item = &'a [u8]>) -> Vec<Hash> {
-    let (mut start, mut hashes) = (Sha256::default(), Hashes::with_capacity(messages.len()));
-    start.update([prefix]);
-    messages.for_each(|message| hashes.push(&start, message));
-    hashes.finish()
+    Sha256::new_with_prefix([NODE_PREFIX]).chain_update(left).chain_update(right).finalize().into()
 }
 
 /// Computes the root of a perfect subtree from one complete level of its hashes. The number of
@@ -40,8 +28,8 @@ pub fn perfect_root(hashes: &[Hash]) -> Hash {
         [] => empty_root(),
         [one] => *one,
         more => {
-            let pairs = more.chunks(2).map(<[Hash]>::as_flattened);
-            perfect_root(&hash_each(NODE_PREFIX, pairs))
+            let (left, right) = more.split_at(more.len() / 2);
+            node_hash(&perfect_root(left), &perfect_root(right))
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Storage and wire format of tiles. A hash tile is a concatenation of hashes. An entry bundle is a
 //! sequence of entries, each prefixed with its length as a big-endian `u16`.
 
-use super::merkle::{Hash, leaf_hash, leaf_hashes};
+use super::merkle::{Hash, leaf_hash};
 
 /// Maximum size of an entry in bytes.
 pub const MAX_ENTRY: usize = u16::MAX as usize;
@@ -52,15 +52,8 @@ pub fn is_marker(entry: &[u8]) -> bool {
 
 /// Returns the leaf hash of an entry, which may be a [`marker`].
 pub fn entry_hash(entry: &[u8]) -> Hash {
-    marked_hash(entry).unwrap_or_else(|| leaf_hash(entry))
-}
-
-/// Returns the [`entry_hash`] of each entry. This is faster than hashing them one at a time.
-pub fn entry_hashes<'a>(entries: impl ExactSizeIterator<Item = &'a [u8]> + Clone) -> Vec<Hash> {
-    let hashes = leaf_hashes(entries.clone()).into_iter().zip(entries);
-    hashes.map(|(hash, entry)| marked_hash(entry).unwrap_or(hash)).collect()
-}
-
-fn marked_hash(entry: &[u8]) -> Option<Hash> {
-    entry.last_chunk().filter(|_| is_marker(entry)).copied()
+    match entry.last_chunk() {
+        Some(hash) if is_marker(entry) => *hash,
+        _ => leaf_hash(entry),
+    }
 }

@@ -73,14 +73,13 @@ impl Api {
         let (plan, mut pacer) = (plan?, Pacer::start());
         let mut results = Vec::with_capacity(identifiers.len());
         let mut review = self.review(&converter.settings, &service);
-        for group in identifiers.chunks(limits::IDENTIFIERS_PER_GROUP) {
-            for (identifier, tokens) in group.chunks(1).zip(converter.tokens_of_each(group)) {
-                if tokens.is_ok() {
-                    review.strictly_from(results.len(), identifier, Access::Read)?;
-                }
-                results.push(decide(&plan, &tokens, request.explain));
-                pacer.pace().await;
+        for identifier in identifiers.chunks(1) {
+            let tokens = converter.tokens(identifier);
+            if tokens.is_ok() {
+                review.strictly_from(results.len(), identifier, Access::Read)?;
             }
+            results.push(decide(&plan, &tokens, request.explain));
+            pacer.pace().await;
         }
         Ok(v1::CheckAudienceResponse {
             results,

@@ -127,17 +127,6 @@ impl Converter<'_> {
         self.settings.own_parts(self.tokenizer().tokens(identifiers)?)
     }
 
-    /// Returns the result of [`Self::tokens`] for each identifier on its own.
-    pub fn tokens_of_each(
-        &self,
-        identifiers: &[Identifier],
-    ) -> Vec<Result<Vec<SubjectToken>, Rejection>> {
-        let mut tokens = Vec::with_capacity(identifiers.len());
-        let ranges = self.tokenizer().tokens_of_each(identifiers.chunks(1), &mut tokens);
-        let ranges = ranges.into_iter();
-        ranges.map(|range| self.settings.own_parts(tokens[range?].to_vec())).collect()
-    }
-
     pub fn tokenizer(&self) -> Tokenizer<'_> {
         self.settings.tokenizer(&self.api.parts().token_key)
     }

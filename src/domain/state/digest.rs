@@ -3,7 +3,7 @@
 
 use prost::Message as _;
 use refrain_proto::v1::leaf;
-use refrain_sha256::Sha256;
+use sha2::{Digest as _, Sha256};
 
 use crate::{
     change::{ChangeKind, NamespaceSettings, ProposedChange},
@@ -131,11 +131,8 @@ impl PartHasher {
 /// supplied by the node rather than the caller, such as the purposes of a signal, the maximum
 /// duration of an override and the shared identifiers of an unlink.
 pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
-    let parts = |kind: u8| {
-        let mut hash = Sha256::default();
-        hash.update([kind]);
-        PartHasher(hash).part(command.principal.as_str())
-    };
+    let parts =
+        |kind: u8| PartHasher(Sha256::new_with_prefix([kind])).part(command.principal.as_str());
     let (id, parts) = match &command.body {
         Body::SetPreference(set) => (set.request_id, preference(set, parts)),
         Body::PutPurpose(put) => (put.request_id, parts(2).definition(&put.purpose)),
@@ -206,7 +203,7 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
         | Body::RestateOptOuts(_)
         | Body::ResetTime(_) => return None,
     };
-    Some((id, first_half(&parts.0.finish())))
+    Some((id, first_half(&parts.0.finalize().into())))
 }
 
 /// Encodes the part of a proposed change that the caller has supplied.

@@ -6,7 +6,7 @@
 //! demand.
 
 use prost::Message;
-use refrain_sha256::Sha256;
+use sha2::{Digest as _, Sha256};
 
 use super::State;
 use crate::encoding::{Stored, encode};
@@ -43,12 +43,11 @@ pub enum RowTag {
 impl RowTag {
     /// Returns the hash of the row formed by concatenating `parts`.
     pub fn hash(self, parts: &[&[u8]]) -> [u8; 32] {
-        let mut hash = Sha256::default();
-        hash.update([self as u8]);
+        let mut hash = Sha256::new_with_prefix([self as u8]);
         for part in parts {
             hash.update(part);
         }
-        hash.finish()
+        hash.finalize().into()
     }
 }
 
@@ -119,8 +118,7 @@ impl State {
         self.hash_anomaly_settings(&mut sum);
         self.hash_members(&mut sum);
 
-        let mut hash = Sha256::default();
-        hash.update([STATE_TAG]);
+        let mut hash = Sha256::new_with_prefix([STATE_TAG]);
         for limb in sum.0 {
             hash.update(limb.to_le_bytes());
         }
@@ -131,7 +129,7 @@ impl State {
             hash.update(cluster.key_fingerprint.0);
             hash.update(cluster.feature_level.to_be_bytes());
         }
-        hash.finish()
+        hash.finalize().into()
     }
 }
 

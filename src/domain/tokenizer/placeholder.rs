@@ -8,7 +8,7 @@ use super::{FormRef, IdentifierRef, Tokenizer, names::Input};
 use crate::{
     names::IdentifierType,
     normalize::is_valid_phone,
-    token::{SubjectToken, first_half, value_sha256},
+    token::{SubjectToken, value_sha256},
 };
 
 /// A value that many unrelated people share.
@@ -168,14 +168,9 @@ impl Tokenizer<'_> {
                         self.key.token(self.namespace, identifier_type, &value_sha256(NO_EMAIL));
                     (no_email == *token).then_some(Placeholder::Filler)
                 }
-                _ => {
-                    let prefix = self.key.token_prefix(self.namespace, identifier_type);
-                    Placeholder::by_hash(|hash| {
-                        let mut mac = prefix.clone();
-                        mac.update(hash);
-                        first_half(&mac.finish()) == token.bytes
-                    })
-                }
+                _ => Placeholder::by_hash(|hash| {
+                    self.key.token(self.namespace, identifier_type, hash).bytes == token.bytes
+                }),
             };
             std::iter::repeat_n(kind, group.len())
         });

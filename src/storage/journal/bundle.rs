@@ -124,7 +124,7 @@ pub(super) fn leaves(entries: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// Returns the hash of each leaf in an encoded full bundle.
 pub(super) fn leaf_hashes(entries: &[u8]) -> Option<Vec<Hash>> {
-    Some(tiles::entry_hashes(leaves(entries)?.into_iter()))
+    Some(leaves(entries)?.into_iter().map(tiles::entry_hash).collect())
 }
 
 /// Encodes the evidence of a bundle's events in an envelope. Each item consists of the event's

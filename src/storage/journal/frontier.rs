@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes};
 use refrain_base::Revision;
 use refrain_proof::{
     merkle::{Hash, empty_root},
-    tiles::entry_hashes,
+    tiles::entry_hash,
 };
 
 use super::{
@@ -30,7 +30,7 @@ pub struct Entry {
 
 impl Entry {
     pub(super) fn hashes(entries: &[Self]) -> Vec<Hash> {
-        entry_hashes(entries.iter().map(|entry| &entry.leaf[..]))
+        entries.iter().map(|entry| entry_hash(&entry.leaf)).collect()
     }
 }
 

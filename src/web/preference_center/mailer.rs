@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context as _;
 use axum::{http::StatusCode, response::Response};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use maud::{Markup, html};
 use refrain_api::status::{Failure, Input};
 use refrain_authority::Unavailable;

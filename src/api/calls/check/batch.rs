@@ -73,7 +73,7 @@ struct Item {
 impl Decided {
     pub(super) fn iter(
         &self,
-    ) -> impl ExactSizeIterator<Item = Result<(Check<'_>, &Result<Verdict, Rejection>), &Failure>> + Send
+    ) -> impl Iterator<Item = Result<(Check<'_>, &Result<Verdict, Rejection>), &Failure>> + Send
     {
         self.items.iter().map(|item| {
             let item = item.as_ref()?;
@@ -162,33 +162,27 @@ impl Api {
             call.caller.authorize(&params.requirement().into(), Some(state.registry()))?;
             Ok(params)
         };
-        let mut rest = batch.group(decided.items.len());
-        // The rest of the group is tokenized at its first authorized run.
-        let (mut settings, mut subjects) = (None, None);
-        for run in rest.chunk_by(|one, next| one.0 == next.0) {
+        let group = batch.group(decided.items.len());
+        let mut settings = None;
+        for run in group.chunk_by(|one, next| one.0 == next.0) {
             match authorize(&run[0].0) {
                 Ok(params) => {
                     let settings =
                         settings.get_or_insert_with(|| state.read_settings(&params.namespace));
-                    let subjects = subjects.get_or_insert_with(|| {
-                        let identifiers = rest.iter().map(|item| batch.identifiers(item));
-                        let tokenizer = settings.tokenizer(&self.parts().token_key);
-                        tokenizer.tokens_of_each(identifiers, &mut decided.tokens).into_iter()
-                    });
+                    let tokenizer = settings.tokenizer(&self.parts().token_key);
                     let service = params.service.clone();
                     let mut review = self.review(settings, &service);
-                    let reviewed = run.iter().zip(subjects).map(|(item, range)| {
-                        Ok((range?, review.strictly(batch.identifiers(item), Access::Read)?))
+                    // Deriving all tokens first lets the cache misses of the lookups overlap.
+                    let subjects = run.iter().map(|item| {
+                        let identifiers = batch.identifiers(item);
+                        let range = tokenizer.append_tokens(identifiers, &mut decided.tokens)?;
+                        Ok((range, review.strictly(identifiers, Access::Read)?))
                     });
-                    decided.add_run((state, at), params, reviewed);
+                    let subjects: Vec<_> = subjects.collect();
+                    decided.add_run((state, at), params, subjects.into_iter());
                 }
-                Err(failure) => {
-                    // Skip this run's tokens, or the next run would be evaluated with them.
-                    subjects.iter_mut().flatten().take(run.len()).for_each(drop);
-                    decided.items.extend(run.iter().map(|_| Err(failure.clone())));
-                }
+                Err(failure) => decided.items.extend(run.iter().map(|_| Err(failure.clone()))),
             }
-            rest = &rest[run.len()..];
         }
     }
 }

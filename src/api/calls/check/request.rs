@@ -147,7 +147,7 @@ impl<'a> BatchRef<'a> {
         &self.identifiers[item.1.clone()]
     }
 
-    /// Returns the next items from `start` that are tokenized together. They have the same
+    /// Returns the next items from `start` that are evaluated in one step. They have the same
     /// namespace. The group is empty only at the end of the batch.
     pub fn group(&self, start: usize) -> &[Item<'a>] {
         let items = &self.items[start..];

@@ -6,7 +6,7 @@ use prost::Message as _;
 use refrain_authority::Signer;
 use refrain_domain::{
     Decision, Reason, Rejection, Verdict,
-    decision_id::{DecisionIssuer, DecisionResult, DecisionScope, PendingIds},
+    decision_id::{DecisionIssuer, DecisionResult, DecisionScope},
     wire::Writer,
 };
 use refrain_proto::v1::{CheckResponse, ItemError};
@@ -17,9 +17,6 @@ use crate::{Api, calls::is_opt_out, convert::responses, status::Failure};
 
 /// Number of stamps to sign before yielding to other tasks.
 const STAMPS_PER_YIELD: usize = 32;
-
-/// Number of decision IDs that are computed together.
-const IDS_PER_GROUP: usize = 128;
 
 /// Counts verdicts. Publishes the counts after each run of checks, and when it is dropped.
 struct Tally<'a> {
@@ -113,31 +110,21 @@ impl Api {
             .flatten()
             .any(|(check, verdict)| check.params.want_stamp && verdict.is_ok());
         let signer = if needs_signer { self.authority().signer(deadline).await } else { None };
-        let group = if needs_signer { STAMPS_PER_YIELD } else { IDS_PER_GROUP };
-        let (mut tally, mut response) = (Tally::new(self), CheckResponse::default());
-        let (mut uncounted, mut unsent) = (decided.iter(), decided.iter());
-        while unsent.len() > 0 {
-            let mut ids = PendingIds::with_capacity(unsent.len().min(group));
-            for item in uncounted.by_ref().take(group) {
-                if let Ok((check, Ok(verdict))) = item {
-                    ids.push(tally.count(check, verdict), check.tokens);
-                }
-            }
-            let mut ids = ids.issue();
-            for item in unsent.by_ref().take(group) {
-                emit(match item {
-                    Ok((check, Ok(verdict))) => {
-                        ids.write_next(&mut response.decision_id);
-                        self.fill_response(check, verdict, signer.as_ref(), &mut response);
-                        Ok(&response)
-                    }
-                    Ok((check, Err(rejection))) => Err(self.rejected(check, rejection.clone())),
-                    Err(failure) => Err(failure.clone()),
-                });
-            }
-            if needs_signer && unsent.len() > 0 {
+        let mut tally = Tally::new(self);
+        let mut response = CheckResponse::default();
+        for (index, item) in decided.iter().enumerate() {
+            if needs_signer && index > 0 && index % STAMPS_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
+            emit(match item {
+                Ok((check, Ok(verdict))) => {
+                    tally.count(check, verdict).issue_into(check.tokens, &mut response.decision_id);
+                    self.fill_response(check, verdict, signer.as_ref(), &mut response);
+                    Ok(&response)
+                }
+                Ok((check, Err(rejection))) => Err(self.rejected(check, rejection.clone())),
+                Err(failure) => Err(failure.clone()),
+            });
         }
     }
 

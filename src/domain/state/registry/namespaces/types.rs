@@ -9,6 +9,7 @@ use refrain_proto::{
     persisted::{self, RuleSection},
     v1,
 };
+use sha2::{Digest as _, Sha256};
 
 use super::{NamespaceId, Namespaces};
 use crate::{
@@ -146,7 +147,7 @@ impl State {
     pub(crate) fn type_digest(&self) -> Option<[u8; 32]> {
         let rows = self.type_histories();
         let bytes: Vec<u8> = rows.flat_map(|row| encode::<persisted::TypeHistory>(&row)).collect();
-        (!bytes.is_empty()).then(|| refrain_sha256::Sha256::digest(&[&bytes]))
+        (!bytes.is_empty()).then(|| Sha256::digest(&bytes).into())
     }
 
     pub(crate) fn restore_type_history(

@@ -1,6 +1,6 @@
 //! The script's people, their subject tokens, and the steps that link and erase them.
 
-use refrain_sha256::Sha256;
+use sha2::{Digest as _, Sha256};
 
 use super::script::Script;
 use crate::*;
@@ -50,7 +50,7 @@ fn token(namespace: &Namespace, (person, form): Identifier) -> SubjectToken {
         Form::Extra(kind, number) => (kind, person, 3 + number),
     };
     let text = format!("{} {kind} {owner} {number}", namespace.as_str());
-    let bytes = *Sha256::digest(&[text.as_bytes()]).first_chunk().unwrap();
+    let bytes = *Sha256::digest(text).first_chunk().unwrap();
     SubjectToken::new(IdentifierType::parse(kind).unwrap(), Token { generation: 1, bytes })
 }
 

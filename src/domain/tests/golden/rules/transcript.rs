@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::{env, fs, io, mem};
 
-use refrain_sha256::Sha256;
+use sha2::{Digest as _, Sha256};
 
 use crate::*;
 
@@ -61,7 +61,7 @@ impl Transcript {
         self.add("commands", &encoded);
         self.add("replies", &reply);
         self.add("events", &events);
-        let byte = Sha256::digest(&[&encoded, &reply, &events])[0];
+        let byte = Sha256::digest([&encoded[..], &reply, &events].concat())[0];
         self.unchecked.push((byte, command, applied.reply.clone()));
     }
 
@@ -86,7 +86,8 @@ impl Transcript {
     /// Compares the next line. `REFRAIN_WRITE_GOLDEN` adds missing lines, but never replaces one.
     pub fn checkpoint(&mut self, state: &State) {
         self.add("state hash", &state.hash());
-        let digests = mem::take(&mut self.digests).map(|digest| hex::encode(&digest.finish()[..4]));
+        let digests =
+            mem::take(&mut self.digests).map(|digest| hex::encode(&digest.finalize()[..4]));
         let bytes: Vec<u8> = self.unchecked.iter().map(|(byte, ..)| *byte).collect();
         let commands = self.commands + bytes.len();
         let line = format!("{commands:05} {} {}", digests.join(" "), hex::encode(bytes));

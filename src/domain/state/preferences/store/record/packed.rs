@@ -1,6 +1,6 @@
 //! The form of a record in memory, and its row in hashes, snapshots and updates of gates.
 
-use refrain_sha256::Sha256;
+use sha2::{Digest as _, Sha256};
 
 use super::{
     Key, Layer, Pointer, PointerKind, Record, Selector, Statement, StatementKind, StoredMark,
@@ -118,10 +118,11 @@ impl Packed {
     }
 
     pub fn hash(&self, key: &Key) -> [u8; 32] {
-        match self.active().and_then(Statement::valid_until) {
-            Some(at) => Sha256::digest(&[&self.row(key), &at.0.to_be_bytes()]),
-            None => Sha256::digest(&[&self.row(key)]),
+        let mut hash = Sha256::new_with_prefix(self.row(key));
+        if let Some(at) = self.active().and_then(Statement::valid_until) {
+            hash.update(at.0.to_be_bytes());
         }
+        hash.finalize().into()
     }
 
     /// Encodes a record and its key in big-endian order. The fields and their sizes in bytes are:
