@@ -113,7 +113,7 @@ impl StatementKind {
     }
 
     /// Returns `false` for a tombstone or a pending opt-in, which affect no decision.
-    pub(super) fn is_active(self) -> bool {
+    pub(in crate::state::preferences::store) fn is_active(self) -> bool {
         !matches!(
             self,
             Self::Released

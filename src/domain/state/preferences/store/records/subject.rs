@@ -59,7 +59,8 @@ impl<'a> SubjectRecords<'a> {
 
     /// Returns the active records of exactly this purpose, in all layers.
     pub(crate) fn of_purpose(self, purpose: PurposeId) -> impl Iterator<Item = &'a Statement> {
-        self.iter().filter(move |record| record.purpose() == purpose)
+        // Every check calls this several times, and the purpose rules out the most records.
+        self.with_inactive().filter(move |one| one.purpose() == purpose && one.kind().is_active())
     }
 
     /// Returns the opt-outs or signals of exactly this purpose, in all layers.
