@@ -27,105 +27,6 @@ use crate::limits::{LOG_FLUSH_TIMEOUT, LOG_QUEUE_CAPACITY};
 const QUIET: &str =
     ",openraft::replication=error,openraft::engine::handler::replication_handler=error";
 
-/// Maps module paths under `refrain::` to their log targets, for modules that have moved to another
-/// crate. For example, `refrain::api::console` logs as `refrain_web::console`.
-const MOVED: [(&str, &str); 3] = [
-    ("api::console", "refrain_web::console"),
-    ("api::people", "refrain_web::people"),
-    ("storage::kept", "refrain_consensus::kept"),
-];
-
-/// The crate, former path and current path of each renamed module. The first matching prefix wins,
-/// so each module must be listed before its parent.
-const RENAMED: [(&str, &str, &str); 20] = [
-    ("api", "rest::answers", "rest::responses"),
-    ("consensus", "duties::encrypting", "tasks::peer_encryption"),
-    ("consensus", "duties::kept", "tasks::spool"),
-    ("consensus", "duties::leadership", "tasks::handover"),
-    ("consensus", "duties::leading", "tasks::leader"),
-    ("consensus", "duties::news", "tasks::status_log"),
-    ("consensus", "duties::recalling", "tasks::backfill"),
-    ("consensus", "duties::succession", "tasks::failover"),
-    ("consensus", "duties::undoing", "tasks::import_undo"),
-    ("consensus", "duties::upkeep", "tasks::compaction"),
-    ("consensus", "duties", "tasks"),
-    ("consensus", "kept", "spool"),
-    ("consensus", "peers::recall", "peers::log_loss"),
-    ("consensus", "raft::machine", "raft::state_machine"),
-    ("consensus", "raft::room", "raft::snapshot_space"),
-    ("consensus", "resending", "resend"),
-    ("feed", "proven", "proofs"),
-    ("storage", "starts", "incarnations"),
-    ("web", "console::sign_on", "console::sso"),
-    ("web", "people", "preference_center"),
-];
-
-/// Former and current paths of the modules that log and have moved within `refrain_consensus`.
-/// Unlike a renamed module, each must also match the filters for its former parent.
-const REGROUPED: [(&str, &str); 9] = [
-    ("core::report_store", "reports::store"),
-    ("evidence", "keys::evidence"),
-    ("resend", "spool::resend"),
-    ("tasks::erasure", "keys::erasure"),
-    ("tasks::gates", "gates::eviction"),
-    ("tasks::keyring", "keys::maintenance"),
-    ("tasks::reports", "reports::flush"),
-    ("tasks::signing", "keys::signing"),
-    ("tasks::spool", "spool::replay"),
-];
-
-/// Splits a directive into its target and the remainder, such as `=debug`.
-fn split_target(directive: &str) -> (&str, &str) {
-    directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()))
-}
-
-/// Lets a log filter use module paths as well as log targets. For each directive with a module path
-/// such as `refrain::consensus::reads`, adds a directive for the corresponding target,
-/// `refrain_consensus::reads`.
-fn with_crate_targets(filter: &str) -> String {
-    let mut directives = Vec::new();
-    for directive in filter.split(',') {
-        directives.push(directive.to_owned());
-        let Some(rest) = directive.trim().strip_prefix("refrain::") else {
-            continue;
-        };
-        directives.push(format!("refrain_{rest}"));
-        let (path, level) = split_target(rest);
-        for (module, target) in MOVED {
-            // Log filters match targets by prefix, so handle two cases: `path` is inside the moved
-            // module, or `path` is an ancestor of that module.
-            if let Some(below) = path.strip_prefix(module) {
-                directives.push(format!("{target}{below}{level}"));
-            } else if module.starts_with(path) && !filter.contains(&format!("refrain::{module}=")) {
-                directives.push(format!("{target}{level}"));
-            }
-        }
-    }
-    for directive in &mut directives {
-        let renamed = RENAMED.iter().find_map(|(name, former, current)| {
-            let former = format!("refrain_{name}::{former}");
-            let rest = directive.trim().strip_prefix(&former)?;
-            Some(format!("refrain_{name}::{current}{rest}"))
-        });
-        if let Some(renamed) = renamed {
-            *directive = renamed;
-        }
-    }
-    // The last directive for a target wins, so put the aliases first, from least to most specific.
-    let mut paths: Vec<_> = directives
-        .iter()
-        .filter_map(|directive| directive.trim().strip_prefix("refrain_consensus::"))
-        .map(split_target)
-        .collect();
-    paths.sort_by_key(|(path, _)| path.len());
-    let mut aliases = Vec::new();
-    for (path, level) in paths {
-        let matched = REGROUPED.iter().filter(|(old, _)| old.starts_with(path));
-        aliases.extend(matched.map(|(_, new)| format!("refrain_consensus::{new}{level}")));
-    }
-    [aliases, directives].concat().join(",")
-}
-
 /// Guard that flushes the log when dropped, waiting at most `LOG_FLUSH_TIMEOUT`.
 #[must_use = "the log is flushed when this guard is dropped"]
 pub struct LoggingGuard(LogSink);
@@ -153,7 +54,7 @@ pub fn print_exit_message(text: &str) {
 pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGuard> {
     let quiet = if settings.filter == DEFAULT_FILTER { QUIET } else { "" };
     // Never log the spans that exist only for trace export, regardless of the configured filter.
-    let filter = EnvFilter::try_new(with_crate_targets(&settings.filter) + quiet)?
+    let filter = EnvFilter::try_new(format!("{}{quiet}", settings.filter))?
         .add_directive(format!("{TARGET}=off").parse()?)
         // Silence the phone number library, which logs spurious warnings about its own
         // non-geographic region code, 001.
@@ -204,9 +105,6 @@ fn subscriber(filter: EnvFilter, format: LogFormat, traced: bool, sink: LogSink)
 
 #[cfg(test)]
 mod tests {
-    use tracing::Level;
-    use tracing_subscriber::filter::Targets;
-
     use super::*;
 
     /// A failure aborts the test process.
@@ -235,52 +133,6 @@ mod tests {
             let text = std::fs::read_to_string(file.path()).unwrap();
             assert!(text.contains("in time") && text.contains("step"), "{text}");
             assert!(!text.contains("too late"), "{text}");
-        }
-    }
-
-    #[test]
-    fn filter_with_former_path_matches_regrouped_module() {
-        let enables = |filter: &str, module: &str| {
-            let filter = with_crate_targets(&filter.replace('@', "refrain::consensus::"));
-            let targets: Targets = filter.parse().unwrap();
-            targets.would_enable(&format!("refrain_consensus::{module}"), &Level::DEBUG)
-        };
-        for (former, current) in REGROUPED {
-            let parent = former.split("::").next().unwrap();
-            for path in [former, parent, &parent.replace("tasks", "duties")] {
-                assert!(enables(&format!("@{path}=debug"), current), "{path}");
-                assert!(!enables(&format!("debug,@{path}=off"), current), "{path}");
-            }
-        }
-        assert!(enables("@duties::kept=debug,@tasks=off", "spool::replay"));
-        assert!(enables("@resending=debug", "spool::resend"));
-        assert!(enables("@keys::signing=debug,@tasks=off", "keys::signing"));
-        assert!(!enables("@tasks=debug", "keys::evidence"));
-    }
-
-    #[test]
-    fn filter_accepts_module_paths_and_crate_names() {
-        for (filter, target, enabled) in [
-            ("refrain=debug", "refrain_consensus::reads", true),
-            ("refrain_consensus=debug", "refrain_consensus::reads", true),
-            ("info,refrain::consensus=debug", "refrain_consensus::reads", true),
-            ("info,refrain::consensus=debug", "refrain_storage::log", false),
-            ("refrain::consensus::reads", "refrain_consensus::reads", true),
-            ("refrain::api=debug", "refrain_web::console::sso", true),
-            ("refrain::api::people::mailer=debug", "refrain_web::preference_center::mailer", true),
-            ("refrain::api::people=debug", "refrain_web::console", false),
-            ("refrain::api::console=off,refrain::api=debug", "refrain_web::console", false),
-            ("refrain::storage=debug", "refrain_consensus::spool", true),
-            ("refrain_consensus::duties=debug", "refrain_consensus::tasks::health", true),
-            (
-                "refrain::consensus::duties::upkeep=debug",
-                "refrain_consensus::tasks::compaction",
-                true,
-            ),
-            ("refrain::storage=debug", "refrain_consensus::reads", false),
-        ] {
-            let targets: Targets = with_crate_targets(filter).parse().unwrap();
-            assert_eq!(targets.would_enable(target, &Level::DEBUG), enabled, "{filter}: {target}");
         }
     }
 }
