@@ -2,8 +2,8 @@
 
 use std::{fmt::Display, io::IsTerminal, time::Duration};
 
+use comfy_table::{Table, presets::NOTHING};
 use refrain_domain::escaped;
-use unicode_width::UnicodeWidthStr as _;
 
 /// A text style.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,36 +85,16 @@ impl Paint {
         format!("  {} {value}", self.text(Tone::Dim, format!("{name:<10}")))
     }
 
-    /// Renders a borderless table with one row per item.
+    /// Renders a borderless table with one row per item, and two spaces between columns.
     pub fn table<T, const N: usize>(self, items: &[T], columns: [Column<'_, T>; N]) -> String {
-        let mut cells = Vec::new();
-        for (title, _) in &columns {
-            cells.push(Tone::Dim.cell(title));
+        let styled = |cell: Cell| self.text(cell.tone, cell.text);
+        let mut table = Table::new();
+        table.load_style(NOTHING).add_row(columns.map(|(title, _)| styled(Tone::Dim.cell(title))));
+        table.add_rows(items.iter().map(|item| columns.map(|(_, render)| styled(render(item)))));
+        for column in table.column_iter_mut() {
+            column.set_padding((0, 2));
         }
-        for item in items {
-            for (_, render) in &columns {
-                cells.push(render(item));
-            }
-        }
-        self.align(&cells, N)
-    }
-
-    /// Lays out `cells` in rows, with two spaces between columns.
-    fn align(self, cells: &[Cell], columns: usize) -> String {
-        let mut widths = vec![1; columns];
-        for (index, cell) in cells.iter().enumerate() {
-            let width = &mut widths[index % columns];
-            *width = cell.text.width().max(*width);
-        }
-        let lines = cells.chunks(columns).map(|row| {
-            let mut line = String::new();
-            for (cell, width) in row.iter().zip(&widths) {
-                line += &self.text(cell.tone, &cell.text);
-                line += &" ".repeat(width + 2 - cell.text.width());
-            }
-            line.trim_end().to_owned()
-        });
-        lines.collect::<Vec<_>>().join("\n")
+        table.trim_fmt()
     }
 }
 
@@ -190,6 +170,20 @@ mod tests {
             [("A", &|row| Tone::Plain.cell(row.0)), ("B", &|row| Tone::Plain.cell(row.1))],
         );
         assert_eq!(table, "A       B\n日本語  1\né");
+    }
+
+    #[test]
+    fn color_does_not_affect_alignment() {
+        let table = Paint(true).table(
+            &[Tone::Bad, Tone::Plain],
+            [
+                ("A", &|tone| tone.cell("xy")),
+                ("", &|_| Tone::Plain.cell("")),
+                ("B", &|_| Tone::Plain.cell(1)),
+            ],
+        );
+        let plain = ALLOWED_ESCAPES.iter().fold(table, |table, code| table.replace(code, ""));
+        assert_eq!(plain, "A      B\nxy     1\nxy     1");
     }
 
     #[test]

@@ -1,33 +1,18 @@
 //! Connections to Postgres: TLS, session settings, and errors that contain no data.
 
-use std::{
-    fs, io,
-    net::IpAddr,
-    path::PathBuf,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::{fs, net::IpAddr, path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, Result, anyhow};
-use futures::{
-    FutureExt as _,
-    future::{BoxFuture, join3},
-};
+use futures::future::join3;
 use refrain_net::tls::Trust;
-use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::timeout,
-};
+use tokio::time::timeout;
 use tokio_postgres::{
-    Client, Config, Error, NoTls, Row, Socket, Statement,
+    Client, Config, Error, NoTls, Row, Statement,
     config::{Host, SslMode},
     error::SqlState,
-    tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream},
     types::ToSql,
 };
-use tokio_rustls::TlsConnector;
+use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::limits;
@@ -132,7 +117,7 @@ impl Database {
                     authorities: authorities.unwrap_or_default().into_bytes(),
                     identity: None,
                 };
-                let tls = Tls(trust.config("postgresql")?, String::new());
+                let tls = MakeRustlsConnect::new(Arc::unwrap_or_clone(trust.config("postgresql")?));
                 let connected = config.ssl_mode(SslMode::Require).connect(tls).await;
                 let (client, connection) = connected.map_err(describe)?;
                 (client, tokio::spawn(connection))
@@ -192,69 +177,5 @@ pub fn redact(error: Error) -> anyhow::Error {
             state.code()
         ),
         _ => describe(error),
-    }
-}
-
-/// A rustls connector and the host name that it verifies.
-struct Tls(Arc<ClientConfig>, String);
-
-struct Encrypted(tokio_rustls::client::TlsStream<Socket>);
-
-impl MakeTlsConnect<Socket> for Tls {
-    type Stream = Encrypted;
-    type TlsConnect = Self;
-    type Error = io::Error;
-
-    fn make_tls_connect(&mut self, host: &str) -> io::Result<Self> {
-        Ok(Self(Arc::clone(&self.0), host.to_owned()))
-    }
-}
-
-impl TlsConnect<Socket> for Tls {
-    type Stream = Encrypted;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Encrypted>>;
-
-    fn connect(self, socket: Socket) -> Self::Future {
-        let connect = async move {
-            let host = ServerName::try_from(self.1).map_err(io::Error::other)?;
-            let stream = TlsConnector::from(self.0).connect(host, socket).await;
-            stream.map(Encrypted)
-        };
-        connect.boxed()
-    }
-}
-
-impl TlsStream for Encrypted {
-    fn channel_binding(&self) -> ChannelBinding {
-        ChannelBinding::none()
-    }
-}
-
-impl AsyncRead for Encrypted {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(context, buffer)
-    }
-}
-
-impl AsyncWrite for Encrypted {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
     }
 }
