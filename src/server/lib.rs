@@ -7,7 +7,6 @@ mod issuers;
 mod keys;
 mod limits;
 mod loading;
-mod log_sink;
 mod logging;
 mod reload;
 mod removal;
@@ -118,7 +117,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     deps.disk.persist_identity()?;
     let client_address = deps.client_listener.address;
     let peer_address = deps.peer_listener.address;
-    let meters = Meters::with(deps.disk.log_sync, traces::spans());
+    let meters = Meters::with(deps.disk.log_sync, traces::spans(), logging::dropped_lines);
     let node_id = deps.disk.identity.node_id;
     let active_config = ActiveConfig::new(&config, Arc::clone(&deps.clock), meters.clone());
     active_config.pages().replace(Arc::new(pages.unwrap_or_default()));

@@ -44,8 +44,7 @@ pub const LONG_STALL: Duration = Duration::from_millis(250);
 
 // Logging and tracing
 
-/// Capacity of the log queue. Lines that do not fit are dropped, and the number of dropped lines is
-/// logged.
+/// Capacity of the log queue. Lines that do not fit are dropped and counted.
 pub const LOG_QUEUE_CAPACITY: usize = 8_192;
 /// Timeout for flushing the log at process exit.
 pub const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,18 +1,22 @@
 //! Logging setup: filter, output format, and a panic hook that omits panic messages.
 
-use std::io::{IsTerminal as _, Write as _};
-use std::panic;
+use std::{
+    io::{self, IsTerminal as _, Write as _},
+    panic,
+    sync::{OnceLock, mpsc},
+    thread,
+};
 
 use anyhow::Context as _;
 use refrain_config::{DEFAULT_FILTER, LogFormat, LogSettings};
 use refrain_telemetry::traces::TARGET;
 use tracing::Dispatch;
+use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     EnvFilter, Layer as _, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _,
 };
 
 use super::{
-    log_sink::LogSink,
     thread_exit::{self, UnlessExiting},
     traces,
 };
@@ -27,26 +31,42 @@ use crate::limits::{LOG_FLUSH_TIMEOUT, LOG_QUEUE_CAPACITY};
 const QUIET: &str =
     ",openraft::replication=error,openraft::engine::handler::replication_handler=error";
 
+static DROPPED_LINES: OnceLock<ErrorCounter> = OnceLock::new();
+
+/// Returns the number of log lines that did not fit in the queue.
+pub(super) fn dropped_lines() -> u64 {
+    DROPPED_LINES.get().map_or(0, |counter| counter.dropped_lines() as u64)
+}
+
 /// Guard that flushes the log when dropped, waiting at most `LOG_FLUSH_TIMEOUT`.
 #[must_use = "the log is flushed when this guard is dropped"]
-pub struct LoggingGuard(LogSink);
+pub struct LoggingGuard(Option<WorkerGuard>);
 
 impl Drop for LoggingGuard {
     fn drop(&mut self) {
-        self.0.flush(LOG_FLUSH_TIMEOUT);
+        // If the queue is full, the worker's guard prints to stdout, which may be blocked too.
+        let worker = self.0.take();
+        write_with_timeout(move || drop(worker));
     }
 }
 
 /// Writes a final error message to stderr, giving up after a timeout if stderr is blocked. Call
 /// this after dropping the logging guard, so that the message comes last.
 pub fn print_exit_message(text: &str) {
-    // The log thread may still hold the stderr lock, so write from a new thread to avoid blocking
-    // this one. If the thread cannot be spawned, the message is lost and only the exit status
-    // indicates the failure.
-    if let Ok(mut sink) = LogSink::spawn(std::io::stderr(), 1) {
-        let _ = sink.write_all(format!("{text}\n").as_bytes());
-        sink.flush(LOG_FLUSH_TIMEOUT);
-    }
+    let line = format!("{text}\n");
+    // There is nowhere left to report a failure.
+    write_with_timeout(move || drop(io::stderr().write_all(line.as_bytes())));
+}
+
+/// Runs `write` on a new thread, and waits at most `LOG_FLUSH_TIMEOUT` for it. If the thread cannot
+/// be spawned, the output is lost and only the exit status indicates a failure.
+fn write_with_timeout(write: impl FnOnce() + Send + 'static) {
+    let (done, wait) = mpsc::channel::<()>();
+    let _ = thread::Builder::new().spawn(move || {
+        write();
+        drop(done);
+    });
+    let _ = wait.recv_timeout(LOG_FLUSH_TIMEOUT);
 }
 
 /// Installs the global subscriber, which logs to stderr and, if `traced` is set, collects spans.
@@ -59,11 +79,16 @@ pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGu
         // Silence the phone number library, which logs spurious warnings about its own
         // non-geographic region code, 001.
         .add_directive("rlibphonenumber=off".parse()?);
-    let sink = LogSink::spawn(std::io::stderr(), LOG_QUEUE_CAPACITY)?;
+    // A slow or stalled log consumer must not block the node.
+    let (sink, worker) = NonBlockingBuilder::default()
+        .lossy(true)
+        .buffered_lines_limit(LOG_QUEUE_CAPACITY)
+        .thread_name("log")
+        .finish(io::stderr());
     subscriber(filter, settings.format, traced, sink.clone())
         .try_init()
         .context("cannot initialize logging")?;
-    let panic_sink = sink.clone();
+    DROPPED_LINES.get_or_init(|| sink.error_counter());
     panic::set_hook(Box::new(move |info| {
         // Log only the location and backtrace, because a panic message may contain personal data
         // such as an identifier.
@@ -74,8 +99,8 @@ pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGu
             let place = location.unwrap_or_default();
             let line = format!("the process panicked at {place}; please report this as a bug\n");
             // Writing to the sink never fails.
-            let _ = panic_sink.clone().write_all(line.as_bytes());
-            panic_sink.flush(LOG_FLUSH_TIMEOUT);
+            let _ = sink.clone().write_all(line.as_bytes());
+            thread::sleep(LOG_FLUSH_TIMEOUT);
             return;
         }
         tracing::error!(
@@ -84,11 +109,11 @@ pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGu
             "the process panicked; please report this as a bug"
         );
     }));
-    Ok(LoggingGuard(sink))
+    Ok(LoggingGuard(Some(worker)))
 }
 
-fn subscriber(filter: EnvFilter, format: LogFormat, traced: bool, sink: LogSink) -> Dispatch {
-    let colors = std::io::stderr().is_terminal();
+fn subscriber(filter: EnvFilter, format: LogFormat, traced: bool, sink: NonBlocking) -> Dispatch {
+    let colors = io::stderr().is_terminal();
     let log = fmt::layer().with_ansi(colors).with_writer(sink);
     let log = UnlessExiting(match format {
         LogFormat::Text => log.boxed(),
@@ -105,6 +130,10 @@ fn subscriber(filter: EnvFilter, format: LogFormat, traced: bool, sink: LogSink)
 
 #[cfg(test)]
 mod tests {
+    use std::{env, process, time::Duration};
+
+    use tokio::{process::Command, time::timeout};
+
     use super::*;
 
     /// A failure aborts the test process.
@@ -120,19 +149,48 @@ mod tests {
 
         for (format, traced) in [(LogFormat::Text, false), (LogFormat::Json, true)] {
             let file = tempfile::NamedTempFile::new().unwrap();
-            let sink = LogSink::spawn(file.reopen().unwrap(), 16).unwrap();
-            let dispatch = subscriber(EnvFilter::new("trace"), format, traced, sink.clone());
-            let thread = std::thread::spawn(move || {
+            let (sink, worker) = NonBlocking::new(file.reopen().unwrap());
+            let dispatch = subscriber(EnvFilter::new("trace"), format, traced, sink);
+            let thread = thread::spawn(move || {
                 // Keep the subscriber installed while the thread exits.
                 std::mem::forget(tracing::dispatcher::set_default(&dispatch));
                 LATE.with(|_| {});
                 tracing::error_span!("work", step = 7).in_scope(|| tracing::error!("in time"));
             });
             thread.join().unwrap();
-            sink.flush(std::time::Duration::from_secs(60));
+            drop(worker);
             let text = std::fs::read_to_string(file.path()).unwrap();
             assert!(text.contains("in time") && text.contains("step"), "{text}");
             assert!(!text.contains("too late"), "{text}");
         }
+    }
+
+    /// Runs itself again, with stdout and stderr on one pipe that is never read.
+    #[tokio::test]
+    async fn blocked_output_drops_lines_and_does_not_prevent_exit() {
+        const CHILD: &str = "REFRAIN_TEST_BLOCKED_OUTPUT";
+        const DROPPED_STATUS: i32 = 42;
+        if env::var_os(CHILD).is_some() {
+            let settings = LogSettings { filter: "info".to_owned(), format: LogFormat::Text };
+            let guard = install(&settings, false).unwrap();
+            for line in 0..4 * LOG_QUEUE_CAPACITY {
+                tracing::info!(line, "{:200}", "padding that fills the pipe");
+            }
+            drop(guard);
+            print_exit_message("the node failed");
+            process::exit(if dropped_lines() > 0 { DROPPED_STATUS } else { 1 });
+        }
+        let (_unread, output) = io::pipe().unwrap();
+        let name = "logging::tests::blocked_output_drops_lines_and_does_not_prevent_exit";
+        let mut child = Command::new(env::current_exe().unwrap())
+            .args(["--exact", name, "--nocapture"])
+            .env(CHILD, "1")
+            .stdout(output.try_clone().unwrap())
+            .stderr(output)
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap();
+        let status = timeout(Duration::from_secs(60), child.wait()).await.unwrap().unwrap();
+        assert_eq!(status.code(), Some(DROPPED_STATUS));
     }
 }

@@ -1,6 +1,10 @@
 //! Counters and timers.
 
-use std::{borrow::Cow, sync::atomic::AtomicU64, time::Duration};
+use std::{
+    borrow::Cow,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -101,6 +105,10 @@ pub struct Meters {
     /// Time taken to make a log batch durable.
     log_sync: Timer,
     spans: SpanCounters,
+    /// Returns the number of dropped log lines, which the log queue counts itself.
+    dropped_log_lines: fn() -> u64,
+    /// The result of `dropped_log_lines` at the latest scrape.
+    log_lines_dropped: Counter,
     peer_messages: Counter,
     longest_stall: Gauge<f64, AtomicU64>,
     stalled: Counter<f64, AtomicU64>,
@@ -120,6 +128,8 @@ impl Default for Meters {
             config_refused: Gauge::default(),
             log_sync: Timer::default(),
             spans: SpanCounters::default(),
+            dropped_log_lines: || 0,
+            log_lines_dropped: Counter::default(),
             peer_messages: Counter::default(),
             longest_stall: Gauge::default(),
             stalled: Counter::default(),
@@ -130,9 +140,9 @@ impl Default for Meters {
 }
 
 impl Meters {
-    /// Creates meters that use an existing log sync timer and span counters.
-    pub fn with(log_sync: Timer, spans: SpanCounters) -> Self {
-        Self { log_sync, spans, ..Self::default() }
+    /// Creates meters that use an existing log sync timer, span counters and log line counter.
+    pub fn with(log_sync: Timer, spans: SpanCounters, dropped_log_lines: fn() -> u64) -> Self {
+        Self { log_sync, spans, dropped_log_lines, ..Self::default() }
     }
 
     /// Records a completed call. `took` is the time from the start of the call until the response
@@ -217,6 +227,12 @@ impl Meters {
             "Whether the node rejected its latest configuration, or serves a form with an \
              unknown name",
             self.config_refused.clone(),
+        );
+        self.log_lines_dropped.inner().store((self.dropped_log_lines)(), Ordering::Relaxed);
+        registry.register(
+            "log_lines_dropped",
+            "Number of log lines dropped because the output was not read fast enough",
+            self.log_lines_dropped.clone(),
         );
         registry.register(
             "trace_spans_sent",

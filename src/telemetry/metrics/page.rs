@@ -104,7 +104,7 @@ mod tests {
         let timer = Timer::default();
         let spans = SpanCounters::default();
         spans.lost(2);
-        let meters = Meters::with(timer.clone(), spans);
+        let meters = Meters::with(timer.clone(), spans, || 3);
         let call =
             Call { transport: "grpc", call: "DecisionService/Check".to_owned(), code: "OK".into() };
         meters.record_call(call, Duration::from_millis(2));
@@ -121,6 +121,7 @@ mod tests {
             r#"refrain_call_seconds_bucket{le="0.0025",call="DecisionService/Check"} 1"#,
             r#"refrain_decisions_total{decision="DENY",reason="OPTED_OUT"} 1"#,
             "refrain_log_sync_seconds_count 1",
+            "refrain_log_lines_dropped_total 3",
             "refrain_trace_spans_sent_total 0",
             "refrain_trace_spans_lost_total 2",
             "refrain_ready 1.0",
