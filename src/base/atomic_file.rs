@@ -7,6 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use tempfile::TempPath;
+
 /// Name prefix of temporary files and directories.
 pub const TEMP_PREFIX: &str = ".refrain-unfinished-";
 
@@ -18,7 +20,7 @@ pub const DEFAULT_MODE: u32 = 0o666;
 pub struct AtomicFile {
     pub file: File,
     path: PathBuf,
-    temp_path: Option<PathBuf>,
+    temp_path: Option<TempPath>,
 }
 
 impl AtomicFile {
@@ -31,15 +33,14 @@ impl AtomicFile {
     pub fn with_prefix(path: &Path, mode: u32, prefix: &str) -> io::Result<Self> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         // Truncate the name to stay within the length limit of the file system.
-        let name = format!("{prefix}{name:.48}.{:016x}", rand::random::<u64>());
-        let temp_path = parent_dir(path).join(name);
-        let mut options = File::options();
-        let options = options.write(true).create_new(true).mode(mode);
-        Ok(Self {
-            file: options.open(&temp_path)?,
-            path: path.to_owned(),
-            temp_path: Some(temp_path),
-        })
+        let prefix = format!("{prefix}{name:.48}.");
+        // Unlike `tempfile_in`, this does not add the temporary path to error messages.
+        let create =
+            |path: &Path| File::options().write(true).create_new(true).mode(mode).open(path);
+        let temp_file =
+            tempfile::Builder::new().prefix(&prefix).make_in(parent_dir(path), create)?;
+        let (file, temp_path) = temp_file.into_parts();
+        Ok(Self { file, path: path.to_owned(), temp_path: Some(temp_path) })
     }
 
     /// Returns the final path.
@@ -59,13 +60,11 @@ impl AtomicFile {
         }
     }
 
-    /// Renames the file without syncing, for a caller that finishes several files together.
+    /// Renames the file without syncing, for a caller that finishes several files together. Call
+    /// it only once, and instead of [`Self::finish`].
     pub fn rename(&mut self) -> io::Result<()> {
-        if let Some(temp_path) = &self.temp_path {
-            fs::rename(temp_path, &self.path)?;
-        }
-        self.temp_path = None;
-        Ok(())
+        let temp_path = self.temp_path.take().ok_or(io::ErrorKind::NotFound)?;
+        Ok(temp_path.persist(&self.path)?)
     }
 }
 
@@ -76,15 +75,6 @@ impl Write for AtomicFile {
 
     fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
-    }
-}
-
-impl Drop for AtomicFile {
-    fn drop(&mut self) {
-        if let Some(temp_path) = &self.temp_path {
-            // The write has already failed, and a leftover file is never read.
-            let _ = fs::remove_file(temp_path);
-        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Clocks, IDs, limits, atomic files and task scheduling shared by all other crates.
 
-#[cfg(unix)]
+#[cfg(all(unix, feature = "files"))]
 pub mod atomic_file;
 pub mod browser_cookie;
 pub mod clock;
