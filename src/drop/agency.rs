@@ -146,13 +146,10 @@ impl<'a> Agency<'a> {
         let address = options.server.0;
         // Use the proxy from the environment only for HTTPS. Plain HTTP is limited to loopback
         // addresses and must never leave this host.
-        let mut builder = http::builder(&Trust::default());
-        if address.starts_with("https:") {
-            builder = builder.map(http::with_env_proxy);
-        }
+        let builder = if address.starts_with("https:") { http::proxied } else { http::builder };
         let activity = watch::Sender::new(());
         let connected = activity.clone();
-        let client = builder
+        let client = builder(&Trust::default())
             .map_err(|error| CommandError::other(error.to_string()))?
             .connect_timeout(IDLE_TIMEOUT)
             .timeout(TRANSFER_TIMEOUT)

@@ -6,9 +6,9 @@
 //! Clients use HTTP/1.1 with a new connection for each request. Redirects, retries, proxies and
 //! timeouts are disabled unless the caller enables them.
 
-use std::{env, error::Error, io, panic, thread};
+use std::{error::Error, io, panic, thread};
 
-use reqwest::{Client, ClientBuilder, Proxy, Response, redirect, retry};
+use reqwest::{Client, ClientBuilder, Response, redirect, retry};
 use rustls::{RootCertStore, pki_types::CertificateDer};
 use webpki_root_certs::TLS_SERVER_ROOT_CERTS;
 
@@ -16,14 +16,21 @@ use super::tls::{self, Trust, Unusable};
 
 /// Returns a builder for a client that uses the CAs and the client certificate in `trust`.
 pub fn builder(trust: &Trust) -> Result<ClientBuilder, Unusable> {
+    proxied(trust).map(ClientBuilder::no_proxy)
+}
+
+/// Like [`builder`], but the client follows `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and
+/// `NO_PROXY`.
+pub fn proxied(trust: &Trust) -> Result<ClientBuilder, Unusable> {
     with_roots(trust, roots(&trust.authorities, tls::system_roots)?)
 }
 
 /// Returns a builder for `http://` URLs only, which avoids loading root certificates.
 pub fn plaintext() -> Result<ClientBuilder, Unusable> {
-    with_roots(&Trust::default(), RootCertStore::empty())
+    with_roots(&Trust::default(), RootCertStore::empty()).map(ClientBuilder::no_proxy)
 }
 
+/// Like [`proxied`], but with the given root certificates.
 pub(crate) fn with_roots(trust: &Trust, roots: RootCertStore) -> Result<ClientBuilder, Unusable> {
     let builder = Client::builder()
         .tls_backend_preconfigured(trust.config_with(roots, "http/1.1")?)
@@ -31,8 +38,7 @@ pub(crate) fn with_roots(trust: &Trust, roots: RootCertStore) -> Result<ClientBu
         .http1_only()
         .pool_max_idle_per_host(0)
         .redirect(redirect::Policy::none())
-        .retry(retry::never())
-        .no_proxy();
+        .retry(retry::never());
     // Disable the TCP user timeout. reqwest sets it to 30 seconds by default, which would cut short
     // any longer timeout that the caller sets.
     #[cfg(target_os = "linux")]
@@ -58,39 +64,6 @@ fn roots(
 /// their own HTTP client.
 pub fn fallback_roots() -> &'static [CertificateDer<'static>] {
     tls::system_roots().map_or(TLS_SERVER_ROOT_CERTS, |_| &[])
-}
-
-/// Configures the client to use the first HTTP proxy found in the environment. URLs that match
-/// `NO_PROXY` bypass the proxy.
-pub fn with_env_proxy(builder: ClientBuilder) -> ClientBuilder {
-    let proxy = ["ALL_PROXY", "HTTPS_PROXY", "HTTP_PROXY"]
-        .into_iter()
-        .flat_map(|name| [env::var(name), env::var(name.to_lowercase())])
-        .flatten()
-        .filter(|url| !url.starts_with("socks"))
-        .find(|url| Proxy::all(url).is_ok());
-    let Some(proxy) = proxy else { return builder };
-    let no_proxy = env::var("NO_PROXY").or_else(|_| env::var("no_proxy"));
-    let no_proxy = no_proxy.unwrap_or_default().to_ascii_lowercase();
-    builder.proxy(Proxy::custom(move |url| {
-        (!is_excluded(&no_proxy, url.host_str()?)).then(|| proxy.clone())
-    }))
-}
-
-/// Matches a host against a `NO_PROXY` list of names, suffixes (`.example`, `*.example`) and
-/// prefixes (`10.`, `10.*`).
-///
-/// reqwest's own matcher ignores the wildcard forms.
-fn is_excluded(no_proxy: &str, host: &str) -> bool {
-    no_proxy.split(',').map(str::trim).any(|entry| {
-        if entry.starts_with(['*', '.']) {
-            host.ends_with(entry.trim_start_matches('*'))
-        } else if entry.ends_with(['*', '.']) {
-            host.starts_with(entry.trim_end_matches('*'))
-        } else {
-            host == entry
-        }
-    })
 }
 
 /// Reads a response body of at most `max` bytes.
@@ -162,24 +135,6 @@ mod tests {
         assert_eq!(select(b"not PEM"), Err(Unusable::NoCertificate));
         let bundled = roots(b"", || Err(Unusable::NoRoots)).unwrap();
         assert_eq!(bundled.len(), TLS_SERVER_ROOT_CERTS.len());
-    }
-
-    #[test]
-    fn no_proxy_matches_names_suffixes_and_prefixes() {
-        for (list, host, excluded) in [
-            ("", "sso.corp.example", false),
-            ("*", "192.0.2.1", true),
-            ("other, sso.corp.example", "sso.corp.example", true),
-            ("corp.example", "sso.corp.example", false),
-            (".corp.example", "sso.corp.example", true),
-            ("*.corp.example", "sso.corp.example", true),
-            ("*.corp.example", "notcorp.example", false),
-            ("192.0.*", "192.0.2.1", true),
-            ("192.0.", "192.0.2.1", true),
-            ("192.0.", "198.51.100.1", false),
-        ] {
-            assert_eq!(is_excluded(list, host), excluded, "{list}: {host}");
-        }
     }
 
     #[tokio::test]

@@ -35,9 +35,9 @@ impl Web {
     ) -> anyhow::Result<Self> {
         let builder = match ca_file {
             Some(file) => http::with_roots(&Trust::default(), load_ca_file(file)?)?,
-            None => http::builder(&Trust::default())?,
+            None => http::proxied(&Trust::default())?,
         };
-        let builder = if is_local { builder } else { http::with_env_proxy(builder) };
+        let builder = if is_local { builder.no_proxy() } else { builder };
         let client = builder.timeout(timeout).build()?;
         Ok(Self { client, max_body_bytes })
     }

@@ -76,15 +76,15 @@ pub struct Api {
 impl Api {
     pub fn new(settings: Settings, status: Rc<Status>, limiter: Rc<RateLimiter>) -> Result<Self> {
         let builder = || {
-            let builder = net::builder(&Trust::default())?.pool_max_idle_per_host(2);
+            let builder = net::proxied(&Trust::default())?.pool_max_idle_per_host(2);
             anyhow::Ok(builder.read_timeout(limits::PROVIDER_READ_TIMEOUT))
         };
         Ok(Self {
             settings: Rc::new(settings),
             status,
             limiter,
-            direct: builder()?.build()?,
-            remote: net::with_env_proxy(builder()?).build()?,
+            direct: builder()?.no_proxy().build()?,
+            remote: builder()?.build()?,
             is_urgent: false,
             first_turn: Cell::new(None),
         })
