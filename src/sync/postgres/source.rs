@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use async_stream::{stream, try_stream};
 use futures::TryStreamExt as _;
+use postgres_protocol::escape::escape_identifier as quote;
 use refrain_client::Client;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Row;
@@ -19,7 +20,6 @@ use super::{
     connect::{Connection, describe, redact},
     link::Linker,
     read::identifiers,
-    sql::quote,
 };
 use crate::{
     audience, limits,

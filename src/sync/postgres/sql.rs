@@ -2,6 +2,7 @@
 //! are interpolated; identifiers are always bound parameters or `COPY` data.
 
 use anyhow::Result;
+use postgres_protocol::escape::{escape_identifier as quote, escape_literal as literal};
 use refrain_domain::Placeholder;
 
 use super::{PostgresConfig, WhenStale, query_path};
@@ -13,15 +14,6 @@ pub fn relation(connector: &str, suffix: &str) -> String {
     // identifiers that a reader's grants on the original table do not cover.
     let schema = if suffix.is_empty() { "refrain" } else { "refrain_internal" };
     format!("{schema}.{}", quote(&format!("{connector}{suffix}")))
-}
-
-pub fn quote(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
-
-fn literal(text: &str) -> String {
-    let prefix = if text.contains('\\') { "E" } else { "" };
-    format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
 fn join<T: AsRef<str>>(
