@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use refrain_base::clock::Millis;
 use url::Url;
 
 use crate::{limits::MAX_URL_BYTES, payload::Payload, scenario::Scenario};
@@ -162,12 +163,18 @@ pub fn parse_url(text: &str) -> Option<Url> {
     Url::parse(&text[..end]).ok()
 }
 
-/// Returns the name in a `Set-Cookie` value, and whether the value deletes the cookie.
-pub fn parse_set_cookie(line: &str) -> (&str, bool) {
-    let (name, rest) = line.split_once('=').unwrap_or_default();
-    let rest = rest.to_ascii_lowercase() + ";";
-    let signs = ["max-age=0;", "max-age=-", "1970 00:00"];
-    (name.trim(), rest.starts_with(';') || signs.iter().any(|sign| rest.contains(sign)))
+/// Returns the name in a `Set-Cookie` value, and whether the value deletes the cookie if it is
+/// received at `now`.
+pub fn parse_set_cookie(line: &str, now: Millis) -> (&str, bool) {
+    let Ok(cookie) = cookie::Cookie::parse(line) else {
+        // Browsers also store a cookie without a name.
+        return ("", !line.contains('='));
+    };
+    let is_expired = match (cookie.max_age(), cookie.expires_datetime()) {
+        (Some(max_age), _) => max_age.is_zero(),
+        (None, end) => end.is_some_and(|end| end.unix_timestamp() <= now.timestamp().seconds),
+    };
+    (cookie.name_raw().unwrap_or_default(), is_expired || cookie.value().is_empty())
 }
 
 /// Returns whether a request for the URL leaves the browser.
@@ -181,4 +188,28 @@ pub fn initiator_url(initiator: &serde_json::Value) -> Option<Url> {
     let frames = stacks.filter_map(|stack| stack["callFrames"].as_array());
     let mut sources = frames.flatten().chain([initiator]);
     sources.find_map(|source| parse_url(source["url"].as_str()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_or_expired_cookie_is_a_deletion() {
+        // 2026-03-10T00:00:00Z
+        let now = Millis(1_773_100_800_000);
+        for (line, is_deletion) in [
+            ("id=1; Path=/", false),
+            ("id=; Path=/", true),
+            ("id=1; Max-Age=0", true),
+            ("id=1; max-age=-1", true),
+            ("id=1; Expires=Thu, 01 Jan 1970 00:00:00 GMT", true),
+            ("id=1; expires=Thu, 01-Jan-1970 00:00:01 GMT", true),
+            ("id=1; Expires=Mon, 09 Mar 2026 00:00:00 GMT", true),
+            ("id=1; Expires=Wed, 11 Mar 2026 00:00:00 GMT", false),
+            ("id=1; Max-Age=60; Expires=Thu, 01 Jan 1970 00:00:00 GMT", false),
+        ] {
+            assert_eq!(parse_set_cookie(line, now), ("id", is_deletion), "{line}");
+        }
+    }
 }

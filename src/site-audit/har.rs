@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, ensure};
+use refrain_base::clock::{DAY_MS, Millis, moment};
 use serde::Deserialize;
 use serde_json::Value;
 use url::Url;
@@ -94,11 +95,11 @@ impl Message {
     }
 
     /// Returns the name of each cookie that a response sets, without those that it deletes.
-    fn set_cookies(&self) -> BTreeSet<&str> {
+    fn set_cookies(&self, received: Millis) -> BTreeSet<&str> {
         let listed = self.cookies.iter().filter(|cookie| !cookie.value.is_empty());
         let mut names: BTreeSet<&str> = listed.map(|cookie| &*cookie.name).collect();
         for line in self.headers("set-cookie").flat_map(str::lines) {
-            match parse_set_cookie(line) {
+            match parse_set_cookie(line, received) {
                 (name, true) => names.remove(name),
                 (name, false) => names.insert(name),
             };
@@ -287,7 +288,9 @@ fn cookies(entry: &Entry, url: &Url, scenario: Scenario, jar: &mut Jar) -> Vec<C
         let is_new = has_baseline && previous.as_deref() != Some(value);
         cookies.push(cookie(name, is_new, None));
     }
-    let names = entry.response.set_cookies().into_iter();
+    // Without the time of the request, only an expiry at the Unix epoch is certainly past.
+    let started = moment(&entry.started_date_time).and_then(|time| Millis::from_timestamp(&time));
+    let names = entry.response.set_cookies(started.unwrap_or(Millis(DAY_MS))).into_iter();
     cookies.extend(names.map(|name| cookie(name, true, Some(url.clone()))));
     cookies
 }

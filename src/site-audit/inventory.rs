@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _, path::Path};
 
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
+use wildmatch::WildMatchPattern;
 
 use crate::{
     known::VENDORS,
@@ -186,19 +187,27 @@ fn split_path(pattern: &str) -> (&str, &str) {
     pattern.split_at(pattern.find('/').unwrap_or(pattern.len()))
 }
 
+/// Only `*` is a wildcard. NUL, which no cookie name contains, takes the place of `?`.
 fn matches_glob(pattern: &str, name: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let Some(mut rest) = parts.next().and_then(|start| name.strip_prefix(start)) else {
-        return false;
-    };
-    let Some(end) = parts.next_back() else {
-        return rest.is_empty();
-    };
-    for part in parts {
-        match rest.split_once(part) {
-            Some((_, after)) => rest = after,
-            None => return false,
+    WildMatchPattern::<'*', '\0'>::new(pattern).matches(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_asterisk_is_a_wildcard() {
+        for (pattern, name, expected) in [
+            ("_ga", "_ga", true),
+            ("_ga", "_gat", false),
+            ("_ga_*", "_ga_", true),
+            ("*_id*x", "a_id_bx", true),
+            ("ab*ba", "aba", false),
+            ("a?", "ab", false),
+            ("a?", "a?", true),
+        ] {
+            assert_eq!(matches_glob(pattern, name), expected, "{pattern}: {name}");
         }
     }
-    rest.ends_with(end)
 }

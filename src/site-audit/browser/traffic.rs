@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use refrain_base::clock::{Clock as _, SystemClock};
 use serde_json::Value;
 use tokio::time::Instant;
 use url::{Position, Url};
@@ -207,7 +208,7 @@ impl Traffic {
         let headers = headers.as_object().into_iter().flatten();
         let headers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
         for line in headers.flat_map(|(_, value)| text(value).lines()) {
-            if let (name, false) = parse_set_cookie(line) {
+            if let (name, false) = parse_set_cookie(line, SystemClock.now()) {
                 self.record_write(name, Some(&url), navigation, source.clone());
             }
         }

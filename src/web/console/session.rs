@@ -9,6 +9,7 @@ use chacha20poly1305::{
     KeyInit as _, XChaCha20Poly1305,
     aead::{Aead as _, Payload},
 };
+use cookie::Cookie;
 use flate2::{
     Compression,
     read::{DeflateDecoder, DeflateEncoder},
@@ -158,10 +159,8 @@ fn payload<'a>(cookie: &'a str, msg: &'a [u8]) -> Payload<'a, 'a> {
 
 /// Returns the value of the named request cookie, if present.
 pub fn cookie_value<'a>(headers: &'a HeaderMap, cookie: &str) -> Option<&'a str> {
-    let cookies = headers.get_all(header::COOKIE).iter();
-    let mut pairs =
-        cookies.filter_map(|value| value.to_str().ok()).flat_map(|line| line.split(';'));
-    pairs.find_map(|pair| pair.trim().strip_prefix(cookie)?.strip_prefix('='))
+    let lines = headers.get_all(header::COOKIE).iter().filter_map(|value| value.to_str().ok());
+    lines.flat_map(Cookie::split_parse).flatten().find(|sent| sent.name() == cookie)?.value_raw()
 }
 
 /// Returns the session cookie's value, joined with its overflow cookies.
