@@ -4,6 +4,8 @@
 //! `None` if the cell is invalid or contains several values. Callers must report `None` as an
 //! error, because skipping the cell could miss a listed consumer.
 
+use jiff::civil::Date;
+
 /// Maximum number of digits in a phone number, including the international dialing prefix.
 const PHONE_DIGITS_MAX: usize = 18;
 
@@ -115,30 +117,24 @@ pub fn zip(text: &str) -> Option<&str> {
 
 /// Converts a date to `YYYY-MM-DD`, ignoring a time after a space or `T`.
 pub fn date(text: &str, order: DateOrder) -> Option<String> {
-    let text = text.split([' ', 'T']).next()?;
-    if text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        let parse_split = |first, second| {
-            let text = [&text[..first], &text[first..second], &text[second..]].join("-");
-            date(&text, order).filter(|parsed| ["18", "19", "20"].contains(&&parsed[..2]))
-        };
+    let text = text.split([' ', 'T']).next()?.replace(['/', '.'], "-");
+    let format = match order {
+        _ if text.find('-') == Some(4) => "%Y-%m-%d",
+        DateOrder::Year => "%Y-%m-%d",
+        DateOrder::Month => "%m-%d-%Y",
+        DateOrder::Day => "%d-%m-%Y",
+    };
+    let parse = |format: &str| Date::strptime(format, &text).ok();
+    let date = if text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
         // Try `YYYYMMDD` first. A date that ends with the year cannot be misread in this format:
         // its century (18, 19 or 20) would be parsed as the month, which is invalid.
-        return parse_split(4, 6).or_else(|| parse_split(2, 4));
-    }
-    let parts: Vec<&str> = text.split(['-', '/', '.']).collect();
-    let [first, second, third] = parts[..] else {
-        return None;
+        let mut dates = ["%Y%m%d", &format.replace('-', "")].map(parse).into_iter().flatten();
+        dates.find(|date| (1800..2100).contains(&date.year()))
+    } else {
+        // `%Y` also accepts two digits, which leave the century open.
+        parse(format).filter(|date| date.year() > 0 && text.split('-').any(|part| part.len() == 4))
     };
-    let (year, month, day) = match order {
-        _ if first.len() == 4 => (first, second, third),
-        DateOrder::Year => return None,
-        DateOrder::Month => (third, first, second),
-        DateOrder::Day => (third, second, first),
-    };
-    let number = |text: &str, max: u32| text.parse().ok().filter(|value| (1..=max).contains(value));
-    let (month, day) = (number(month, 12)?, number(day, 31)?);
-    let year = number(year, 9_999).filter(|_| year.len() == 4)?;
-    Some(format!("{year:04}-{month:02}-{day:02}"))
+    Some(date?.to_string())
 }
 
 #[cfg(test)]
@@ -239,6 +235,9 @@ mod tests {
             ("20101210", Month, Some("2010-12-10")),
             ("07/04/85", Month, None),
             ("13/04/1985", Month, None),
+            ("02/30/1985", Month, None),
+            ("0000-01-01", Year, None),
+            ("0001-01-01", Day, Some("0001-01-01")),
             ("July 4, 1985", Month, None),
         ] {
             assert_eq!(date(text, order).as_deref(), expected, "{text}");
