@@ -19,7 +19,7 @@ fn input(data: &[u8]) -> Input {
 pub fn tables(data: &[u8]) {
     scrub(data);
     let source = Source::open(input(data), &Mapping::default());
-    let is_verbatim = Utf16Decoder::detect(data).is_none()
+    let is_verbatim = Utf16Decoder::for_bom(data).is_none()
         && source
             .is_ok_and(|source| source.format == SourceFormat::Delimited && !source.was_packed);
     for purposes in [vec![], vec!["marketing".to_owned()]] {

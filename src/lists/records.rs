@@ -89,7 +89,7 @@ impl<'a> Records<'a> {
         let mut prefix = Vec::new();
         reader.by_ref().take(4).read_to_end(&mut prefix)?;
         let mut records = Self {
-            utf16_decoder: Utf16Decoder::detect(&prefix),
+            utf16_decoder: Utf16Decoder::for_bom(&prefix),
             reader: Box::new(Cursor::new(prefix).chain(reader)),
             bom: Vec::new(),
             buffer: Vec::new(),
@@ -289,6 +289,8 @@ impl<'a> Records<'a> {
         self.lines = 0;
     }
 
+    /// Decodes each field by itself. With one encoding for the whole file, a stray byte or a long
+    /// ASCII start would garble a status such as `désabonné`, and no rule would match it.
     fn decode<'f>(&self, field: &'f [u8]) -> Cow<'f, str> {
         match str::from_utf8(field) {
             Ok(text) => text.into(),

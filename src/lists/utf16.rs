@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use encoding_rs::{Decoder, Encoding, UTF_16BE, UTF_16LE};
+use encoding_rs::{Decoder, Encoding, UTF_8};
 
 pub struct Utf16Decoder {
     pub encoding: &'static Encoding,
@@ -12,15 +12,9 @@ pub struct Utf16Decoder {
 }
 
 impl Utf16Decoder {
-    /// Detects UTF-16 from a byte order mark, or from a zero byte in the first character.
-    pub fn detect(prefix: &[u8]) -> Option<Self> {
-        let encoding = match *prefix {
-            [0xff, 0xfe, ..] => UTF_16LE,
-            [0xfe, 0xff, ..] => UTF_16BE,
-            [byte, 0, ..] if byte > 0 => UTF_16LE,
-            [0, byte, ..] if byte > 0 => UTF_16BE,
-            _ => return None,
-        };
+    /// Returns a decoder if `prefix` starts with a UTF-16 byte order mark.
+    pub fn for_bom(prefix: &[u8]) -> Option<Self> {
+        let (encoding, _) = Encoding::for_bom(prefix).filter(|(encoding, _)| *encoding != UTF_8)?;
         Some(Self {
             encoding,
             decoder: encoding.new_decoder_without_bom_handling(),

@@ -32,9 +32,9 @@ fn identifier_values(person: &Person) -> (Vec<String>, bool) {
     (values, person.identifier_error.is_some())
 }
 
-/// Encodes `text` as UTF-16 with the given byte order.
+/// Encodes `text` as UTF-16 with the given byte order and its mark.
 fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
-    text.encode_utf16().flat_map(order).collect()
+    format!("\u{feff}{text}").encode_utf16().flat_map(order).collect()
 }
 
 /// Returns two outputs: one with every row allowed, and one with every row denied.
@@ -79,10 +79,10 @@ fn delimited_formats_round_trip_byte_for_byte() {
                         (text.clone().into_bytes(), annotated.clone().into_bytes()),
                         "{text:?}"
                     );
-                    for order in [u16::to_le_bytes, u16::to_be_bytes] {
-                        let (text, annotated) = (utf16(&text, order), utf16(&annotated, order));
-                        assert_eq!(scrub_outputs(&text), (text, annotated));
-                    }
+                }
+                for order in [u16::to_le_bytes, u16::to_be_bytes] {
+                    let (text, annotated) = (utf16(&text, order), utf16(&annotated, order));
+                    assert_eq!(scrub_outputs(&text), (text, annotated));
                 }
                 let encoded = |text: &str| WINDOWS_1252.encode(text).0.into_owned();
                 assert_eq!(scrub_outputs(&encoded(&text)), (encoded(&text), encoded(&annotated)));
@@ -110,7 +110,7 @@ fn legacy_encodings_and_mixed_line_endings_are_preserved() {
     // Includes a surrogate pair, an unpaired surrogate, and a truncated character at the end.
     let mut malformed = utf16("name,email\n\u{1f600},a@example.com\n", u16::to_le_bytes);
     malformed.extend([0x3d, 0xd8]);
-    malformed.extend(utf16(",b@example.com\nx,c@example.com,", u16::to_le_bytes));
+    malformed.extend(",b@example.com\nx,c@example.com,".encode_utf16().flat_map(u16::to_le_bytes));
     malformed.extend([0x3d, 0xd8, 0x41]);
     assert_eq!(scrub_outputs(&malformed).0, malformed);
 }

@@ -72,6 +72,9 @@ fn unsupported_format(prefix: &[u8]) -> Option<&'static str> {
     if !starts_with(&[b"PK", b"\x1f\x8b"]) && has(&[0; 8]) {
         return Some("the file is a tar archive or another binary format; unpack it first");
     }
+    if matches!(prefix, [0, ..] | [_, 0, ..]) {
+        return Some("the file is binary, or UTF-16 without a byte order mark; save it as UTF-8");
+    }
     let prefix = prefix.strip_prefix(BYTE_ORDER_MARK).unwrap_or(prefix);
     let page = prefix.trim_ascii_start().to_ascii_lowercase();
     let tags: [&[u8]; 4] = [b"<html", b"<!doc", b"<tabl", b"<?xml"];

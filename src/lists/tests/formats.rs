@@ -3,6 +3,20 @@
 use super::*;
 
 #[test]
+fn accented_status_is_decoded_after_stray_byte_or_long_ascii_start() {
+    let filler = "ada@example.com,actif,\n".repeat(RECORD_BYTES_MAX / 4);
+    for (start, status) in [
+        (&b"ada@example.com,actif,Ren\xe9\n"[..], "désabonné".as_bytes()),
+        (filler.as_bytes(), b"d\xe9sabonn\xe9"),
+    ] {
+        let text = [start, b"bob@example.com,", status, b",\n"].concat();
+        let mut records = records::Records::new(&text[..]).unwrap();
+        let last = std::iter::from_fn(|| records.next().unwrap()).last().unwrap();
+        assert_eq!(last.fields[1], "désabonné");
+    }
+}
+
+#[test]
 fn common_separators_encodings_and_titles_are_supported() {
     let ada = |line| vec![(line, "ada@example.com".to_owned())];
     let both = |line: u64| {
@@ -19,8 +33,11 @@ fn common_separators_encodings_and_titles_are_supported() {
             };
             for bom in ["", "\u{feff}"] {
                 assert_eq!(people(format!("{bom}{text}")), both(2));
-                assert_eq!(people(utf16(u16::to_le_bytes, bom)), both(2));
-                assert_eq!(people(utf16(u16::to_be_bytes, bom)), both(2));
+            }
+            for order in [u16::to_le_bytes, u16::to_be_bytes] {
+                assert_eq!(people(utf16(order, "\u{feff}")), both(2));
+                let message = error(utf16(order, ""), &options(&[EMAIL]));
+                assert!(message.contains("UTF-16 without a byte order mark"), "{message}");
             }
         }
     }
