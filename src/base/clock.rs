@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use prost_types::Timestamp;
 use rand::RngCore as _;
 
-pub use self::parse::{duration_ms, moment, said, said_range};
+pub use self::parse::{duration_ms, moment};
 
 /// The number of milliseconds in a day.
 pub const DAY_MS: u64 = 86_400_000;

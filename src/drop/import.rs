@@ -6,11 +6,11 @@ use std::{
 };
 
 use futures::stream;
-use refrain_base::clock::{Clock as _, SystemClock, said};
+use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_client::{Client, ImportStep, TaggedRow, identifier};
 use refrain_command::CommandError;
 use refrain_formats::labels::group_digits;
-use refrain_lists::{RejectedRow, now};
+use refrain_lists::{RejectedRow, latest_instant, now};
 use refrain_proto::v1::{ImportHeader, ImportRow};
 
 use super::{
@@ -220,7 +220,7 @@ impl Import {
         //
         // The timestamp is required. If a person is already on the list, the cluster ignores a row
         // without a timestamp, even if that row represents a new deletion request.
-        let day = said(&file.name.day(), SystemClock.now()).unwrap_or_default();
+        let day = latest_instant(&file.name.day(), SystemClock.now()).unwrap_or_default();
         let expressed_at = Some(day.unwrap_or_else(now));
         let reject = |rejected| rejections.add(rejected);
         let (read_error, stopped) = (Cell::new(None), Cell::new(false));

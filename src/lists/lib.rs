@@ -61,7 +61,7 @@ pub use self::{
     source::{Cancellation, Input},
     suppress::SuppressionList,
     tally::Tally,
-    time::{DateOrder, Zone},
+    time::{DateOrder, Zone, latest_instant},
     warnings::Warnings,
 };
 

@@ -1,17 +1,23 @@
 //! Converts the dates and times in exported lists to the instants that they can denote.
 
+mod stated;
 mod text;
 
 use std::fmt;
 
-use jiff::tz::{Offset, TimeZone};
+use jiff::{
+    SignedDuration,
+    tz::{Offset, TimeZone},
+};
 use prost_types::Timestamp;
-use refrain_base::clock::{Clock as _, DAY_MS, Millis, SystemClock, said_range};
+use refrain_base::clock::{Clock as _, DAY_MS, Millis, SystemClock};
 use serde::Deserialize;
 
-use self::text::{END_OF_DAY, may_name_zone};
 pub use self::text::{Reading, is_end_of_time, is_missing, read};
+use self::{stated::Instants, text::may_name_zone};
 use super::columns::simplified;
+
+const INVALID: &str = "invalid date or time";
 
 /// The order of the day and the month in a date such as `03/04/2026`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -229,12 +235,8 @@ pub fn parse_span(
 }
 
 fn span_in(text: &str, order: Option<DateOrder>, zone: Option<&Zone>) -> Result<Span, TimeError> {
-    let reading = read_in_order(text, order)?;
-    let (mut first, last) = said_range(&reading).map_err(TimeError::Invalid)?;
-    if reading.contains(END_OF_DAY) && !text.contains(END_OF_DAY) {
-        (first, _) =
-            said_range(&reading.replace(END_OF_DAY, "00:00:00")).map_err(TimeError::Invalid)?;
-    }
+    let Instants { first, last } = read_in_order(text, order)?;
+    let (first, last) = (timestamp(first), timestamp(last));
     if is_end_of_time(text) {
         return Err(TimeError::Invalid("the date is a placeholder"));
     }
@@ -249,23 +251,59 @@ fn span_in(text: &str, order: Option<DateOrder>, zone: Option<&Zone>) -> Result<
     }
 }
 
+fn timestamp(unix_time: SignedDuration) -> Timestamp {
+    Timestamp { seconds: unix_time.as_secs(), nanos: unix_time.subsec_nanos() }
+}
+
 /// Converts a time to the precision in which the cluster stores it.
 pub fn millis(time: Timestamp) -> i64 {
     let fraction = i64::from(time.nanos / 1_000_000);
     time.seconds.saturating_mul(1_000).saturating_add(fraction)
 }
 
-fn read_in_order(text: &str, order: Option<DateOrder>) -> Result<String, TimeError> {
-    let text = match (read(text).ok_or(TimeError::Invalid("invalid date or time"))?, order) {
+fn read_in_order(text: &str, order: Option<DateOrder>) -> Result<Instants, TimeError> {
+    let instants = match (read(text).ok_or(TimeError::Invalid(INVALID))?, order) {
         (Reading::Implies(implied, _), Some(order)) if implied != order => {
             return Err(TimeError::Order);
         }
-        (Reading::Certain(text) | Reading::Implies(_, text), _) => text,
+        (Reading::Certain(instants) | Reading::Implies(_, instants), _) => instants,
         (Reading::Either { month_first, .. }, Some(DateOrder::MonthFirst)) => month_first,
         (Reading::Either { has_periods: false, .. }, None) => return Err(TimeError::Order),
         (Reading::Either { day_first, .. }, _) => day_first,
     };
-    Ok(text)
+    instants.ok_or(TimeError::Invalid(INVALID))
+}
+
+/// Parses the time at which a person stated a preference, without knowing the source's
+/// conventions.
+///
+/// A value is ambiguous if it has no UTC offset, has no time of day, or could be either day-first
+/// or month-first. Such a value resolves to the latest possible instant in any time zone. Choosing
+/// an earlier instant could make an opt-out appear older than the consent that it revoked.
+///
+/// Returns `None` if the resolved instant is after `now`. The caller should then use the current
+/// time.
+///
+/// # Errors
+///
+/// Returns a message if the value cannot be parsed, is before the year 2000, or is in the future
+/// under every interpretation.
+pub fn latest_instant(text: &str, now: Millis) -> Result<Option<Timestamp>, &'static str> {
+    if is_missing(text) {
+        return Err(INVALID);
+    }
+    let readings = match read(text.trim()).ok_or(INVALID)? {
+        Reading::Certain(instants)
+        | Reading::Implies(_, instants)
+        | Reading::Either { day_first: instants, has_periods: true, .. } => [instants, None],
+        Reading::Either { day_first, month_first, has_periods: false } => [day_first, month_first],
+    };
+    let mut readings = readings.into_iter().flatten().peekable();
+    readings.peek().ok_or(INVALID)?;
+    let now = now.timestamp().seconds;
+    let past = readings.filter(|instants| instants.first.as_secs() <= now);
+    let last = past.map(|instants| instants.last).max().ok_or("the time is in the future")?;
+    Ok((last.as_secs() <= now).then(|| timestamp(last)))
 }
 
 #[cfg(test)]
@@ -337,5 +375,74 @@ mod tests {
         assert_eq!(day("2/3/25 9:14", month_first).unwrap(), "2025-02-03");
         assert_eq!(day("13/03/2025 9:14", None).unwrap(), "2025-03-13");
         assert_eq!(day("13/03/2025 9:14", month_first), Err(TimeError::Order));
+    }
+
+    /// 2026-03-10T00:00:00Z
+    const NOW: Millis = Millis(1_773_100_800_000);
+
+    #[test]
+    fn ambiguous_time_resolves_to_latest_instant() {
+        for (text, expected) in [
+            ("2026-03-02T09:14:02Z", "2026-03-02T09:14:02Z"),
+            ("2026-03-02T08:58:33-05:00", "2026-03-02T13:58:33Z"),
+            ("2026-03-02 09:14:02 UTC", "2026-03-02T09:14:02Z"),
+            ("2026-03-02 09:14:02", "2026-03-02T21:14:02Z"),
+            ("20260302T111244", "2026-03-02T23:12:44Z"),
+            ("2026-03-02T09:14:02+0200", "2026-03-02T07:14:02Z"),
+            ("2026-03-02 09:14:02 -0500", "2026-03-02T14:14:02Z"),
+            ("2026-03-02", "2026-03-03T11:59:59Z"),
+            (" 2026-03-02 ", "2026-03-03T11:59:59Z"),
+            ("2026-03-02 09:14:02 GMT", "2026-03-02T09:14:02Z"),
+            ("20260302", "2026-03-03T11:59:59Z"),
+            ("1443651141", "2015-09-30T22:12:21Z"),
+            ("1586972262.0", "2020-04-15T17:37:42Z"),
+            ("1586972262000", "2020-04-15T17:37:42Z"),
+            ("02.03.2024 10:11", "2024-03-02T22:11:59Z"),
+            ("2024-01-02 03:04", "2024-01-02T15:04:59Z"),
+            ("2024/01/02 03:04:05", "2024-01-02T15:04:05Z"),
+            ("2024-01-02 03:04:05+00", "2024-01-02T03:04:05Z"),
+            ("2024-01-02 03:04Z", "2024-01-02T03:04:59Z"),
+            // Ambiguous dates resolve to the later interpretation: February 1 instead of January 2.
+            ("1/2/2024 3:04:05 PM", "2024-02-02T03:04:05Z"),
+            ("1/2/2024, 12:04:05 am", "2024-02-01T12:04:05Z"),
+            ("1/31/2024 3:04", "2024-01-31T15:04:59Z"),
+            ("02/03/2026", "2026-03-03T11:59:59Z"),
+            // December 1 is in the future, so this must be January 12.
+            ("01/12/2026", "2026-01-13T11:59:59Z"),
+        ] {
+            let parsed = latest_instant(text, NOW).expect(text).expect(text);
+            assert_eq!(parsed.to_string(), expected, "{text}");
+        }
+        let exact = latest_instant("2024-01-02 03:04:05.123456+00", NOW).unwrap().unwrap();
+        assert_eq!((exact.seconds, exact.nanos), (1_704_164_645, 123_456_000));
+        // These values could be before or after `NOW`, depending on the time zone.
+        for text in ["2026-03-09", "2026-03-10", "2026-03-10 13:59:59"] {
+            assert_eq!(latest_instant(text, NOW), Ok(None), "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_or_future_time_is_rejected() {
+        for text in ["2026-03-10T00:00:01Z", "2026-03-11", "2026-03-10 14:00:01"] {
+            assert_eq!(latest_instant(text, NOW), Err("the time is in the future"), "{text}");
+        }
+        for text in [
+            "",
+            "x",
+            "yes",
+            "13/13/2025",
+            "2026-13-02",
+            "2026-03-02 13:00 PM",
+            "2026-03-02 09",
+            "2026-03-02 09:1",
+            "2026-03-02 09:14+24:00",
+            "12345",
+            "0000-00-00 00:00:00",
+            "1970-01-01 00:00:00",
+            "\u{e9}\u{e9}\u{e9}\u{e9}\u{e9}",
+            "\u{e9}23456789012345",
+        ] {
+            assert_eq!(latest_instant(text, NOW), Err("invalid date or time"), "{text}");
+        }
     }
 }

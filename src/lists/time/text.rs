@@ -1,25 +1,29 @@
 //! Recognizes the many ways in which exports write a date and a time.
 
-use prost_types::Timestamp;
+use jiff::{
+    SignedDuration,
+    civil::{Date, Time, date},
+};
 
-use super::DateOrder;
+use super::{
+    DateOrder,
+    stated::{Instants, TimeOfDay},
+};
 use crate::{
     columns::{is_in, simplified},
     mapping::words::Word,
 };
 
-/// The reading of a time of day that unknown text makes uncertain.
-pub(super) const END_OF_DAY: &str = "23:59:59";
-
-/// A date and time in a form that `said_range` accepts.
+/// Text in the form of a date and time. The instants are `None` if the date or time does not exist,
+/// or is before the year 2000.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reading {
-    Certain(String),
+    Certain(Option<Instants>),
     /// A numeric date that is valid in only one order.
-    Implies(DateOrder, String),
+    Implies(DateOrder, Option<Instants>),
     Either {
-        day_first: String,
-        month_first: String,
+        day_first: Option<Instants>,
+        month_first: Option<Instants>,
         /// Whether the date is written with periods, which conventionally put the day first.
         has_periods: bool,
     },
@@ -71,21 +75,22 @@ pub fn is_end_of_time(text: &str) -> bool {
     (text.contains("9999") || text.contains("4501")) && is_placeholder_date(text)
 }
 
-/// Rewrites a date and time. Returns `None` if the format is unknown.
+/// Parses a date and time. Returns `None` if the format is unknown.
 pub fn read(text: &str) -> Option<Reading> {
     let whole = text.find(['.', ',']).map_or(text, |end| &text[..end]);
     if is_number(whole) && (whole == text || is_number(&text[whole.len() + 1..])) {
-        return read_number(whole, &text.replace(',', ".")).map(Reading::Certain);
+        return read_number(whole, text.get(whole.len() + 1..).unwrap_or_default());
     }
     // Fast path for ISO 8601 without a zone name.
     let is_iso_byte = |byte: u8| byte.is_ascii_digit() || b"-:.+TZ ".contains(&byte);
     if text.get(..4).is_some_and(is_number) && text.bytes().all(is_iso_byte) {
-        return Some(Reading::Certain(text.to_owned()));
+        return Some(Reading::Certain(read_iso(text)));
     }
     let (date, time) = split_time(text)?;
-    let format = |year: u32, month: u32, day: u32| {
+    let instants = |year: u32, month: u32, day: u32| {
         let year = if year < 70 { year + 2000 } else { year };
-        format!("{year}-{month:02}-{day:02} {time}")
+        let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?);
+        time?.on(date.ok()?)
     };
     let date = separate_letters(&date);
     let parts = date.split(|c: char| !c.is_alphanumeric());
@@ -96,19 +101,19 @@ pub fn read(text: &str) -> Option<Reading> {
     let month = words.into_iter().rev().find_map(month_number);
     let reading = match (&numbers.collect::<Option<Vec<u32>>>()?[..], month) {
         (&[year @ 1000..=9999, day] | &[day, year], Some(month))
-        | (&[year @ 1000..=9999, month, day], None) => Reading::Certain(format(year, month, day)),
+        | (&[year @ 1000..=9999, month, day], None) => Reading::Certain(instants(year, month, day)),
         // In `26-03-02`, either end could be the year.
         (&[_, _, 0..100], None) if date.contains('-') => return None,
-        (&[day, month, year], None) if day == month => Reading::Certain(format(year, month, day)),
+        (&[day, month, year], None) if day == month => Reading::Certain(instants(year, month, day)),
         (&[day @ 13..=31, month @ 1..=12, year], None) => {
-            Reading::Implies(DateOrder::DayFirst, format(year, month, day))
+            Reading::Implies(DateOrder::DayFirst, instants(year, month, day))
         }
         (&[month @ 1..=12, day @ 13..=31, year], None) => {
-            Reading::Implies(DateOrder::MonthFirst, format(year, month, day))
+            Reading::Implies(DateOrder::MonthFirst, instants(year, month, day))
         }
         (&[first @ 1..=12, second @ 1..=12, year], None) => Reading::Either {
-            day_first: format(year, second, first),
-            month_first: format(year, first, second),
+            day_first: instants(year, second, first),
+            month_first: instants(year, first, second),
             has_periods: date.contains('.'),
         },
         _ => return None,
@@ -136,26 +141,43 @@ fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Rewrites a spreadsheet serial date, a compact date or a Unix time.
-fn read_number(whole: &str, text: &str) -> Option<String> {
-    /// The serial date of 1970-01-01.
-    const UNIX_EPOCH_SERIAL: f64 = 25_569.0;
-    match whole.len() {
-        5 => {
-            let seconds = (text.parse::<f64>().ok()? - UNIX_EPOCH_SERIAL) * 86_400.0;
-            let seconds = format!("{seconds:.0}").parse().ok()?;
-            let utc = Timestamp { seconds, nanos: 0 }.to_string();
-            // A serial date has no time zone, and a whole number has no time of day.
-            let end = if seconds % 86_400 == 0 { 10 } else { 19 };
-            utc.get(..end).map(str::to_owned)
-        }
-        8 => Some(whole.to_owned()),
-        9 | 10 | 13 => Some(text.to_owned()),
-        14 => Some(format!("{}T{}", &whole[..8], &whole[8..])),
-        // Microseconds and nanoseconds.
-        16 | 19 => Some(whole[..13].to_owned()),
-        _ => None,
+/// Parses ISO 8601, also with periods in the date, without leading zeros, or with spaces.
+fn read_iso(text: &str) -> Option<Instants> {
+    let (date, time) = text.split_once([' ', 'T']).unwrap_or((text, ""));
+    let format = if date.len() == 8 && is_number(date) { "%Y%m%d" } else { "%Y-%m-%d" };
+    let date = Date::strptime(format, date.replace('.', "-")).ok()?;
+    let time = time.replace(' ', "");
+    if time.is_empty() {
+        return TimeOfDay::WHOLE_DAY.on(date);
     }
+    let (clock, offset) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
+    TimeOfDay::parse(clock, "")?.with_offset(offset)?.on(date)
+}
+
+/// Parses a spreadsheet serial date, a compact date or a Unix time.
+fn read_number(whole: &str, fraction: &str) -> Option<Reading> {
+    let instants = match whole.len() {
+        5 => read_serial(whole, fraction),
+        8 => read_iso(whole),
+        14 => read_iso(&format!("{}T{}", &whole[..8], &whole[8..])),
+        9 | 10 => {
+            let nanos = format!("{fraction:0<9.9}").parse().ok()?;
+            Instants::exact(SignedDuration::new(whole.parse().ok()?, nanos))
+        }
+        // Milliseconds, microseconds and nanoseconds.
+        13 | 16 | 19 => Instants::exact(SignedDuration::from_millis(whole[..13].parse().ok()?)),
+        _ => return None,
+    };
+    Some(Reading::Certain(instants))
+}
+
+/// Parses a serial date. It has no time zone, and a whole number has no time of day.
+fn read_serial(whole: &str, fraction: &str) -> Option<Instants> {
+    let days: f64 = format!("{whole}.{fraction}").parse().ok()?;
+    let elapsed = SignedDuration::try_from_secs_f64((days * 86_400.0).round()).ok()?;
+    let at = date(1899, 12, 30).at(0, 0, 0, 0).checked_add(elapsed).ok()?;
+    let is_whole = at.time() == Time::midnight();
+    if is_whole { TimeOfDay::WHOLE_DAY } else { TimeOfDay::local(at.time()) }.on(at.date())
 }
 
 /// The morning and afternoon markers that precede the time in Chinese, Japanese and Korean.
@@ -186,14 +208,14 @@ const NEUTRAL_WORDS: &str = "ACDT ACST ADT AEDT AEST AKDT AKST ART AST AWST BRT 
 const ZONE_AREAS: &str = "AFRICA AMERICA ASIA ATLANTIC AUSTRALIA CANADA ETC EUROPE INDIAN PACIFIC \
     US";
 
-/// Separates the date from the time of day and its UTC offset.
+/// Separates the date from the time of day and its UTC offset, which is `None` if it is invalid.
 ///
 /// Unknown text could mean "in the afternoon". If it accompanies a time before 13:00 without AM or
-/// PM, the result is the end of the day.
-fn split_time(text: &str) -> Option<(String, String)> {
+/// PM, the result is the whole day.
+fn split_time(text: &str) -> Option<(String, Option<TimeOfDay>)> {
     let comment = text.find(['(', '[']).unwrap_or(text.len());
     let Some(colon) = text[..comment].find(':') else {
-        return Some((text[..comment].to_owned(), String::new()));
+        return Some((text[..comment].to_owned(), Some(TimeOfDay::WHOLE_DAY)));
     };
     let before = text[..colon].trim_end_matches(|c: char| c.is_ascii_digit());
     let (date, mut marker) = LEADING_MARKERS
@@ -230,12 +252,14 @@ fn split_time(text: &str) -> Option<(String, String)> {
     }
     // Without a complete offset, the time is read as the latest possible instant.
     let offset = offset.map_or(zone, |offset| if offset.len() > 2 { offset } else { "" });
-    let mut clock = clock.trim_end_matches([',', '.']);
+    let clock = clock.trim_end_matches([',', '.']);
     let hour: u32 = clock.split(':').next()?.parse().ok()?;
-    if has_unknown_text && marker.is_empty() && hour < 13 {
-        clock = END_OF_DAY;
-    }
-    Some((date, format!("{clock}{marker}{offset}")))
+    let time = if has_unknown_text && marker.is_empty() && hour < 13 {
+        Some(TimeOfDay::WHOLE_DAY)
+    } else {
+        TimeOfDay::parse(clock, marker)
+    };
+    Some((date, time.and_then(|time| time.with_offset(offset))))
 }
 
 fn is_neutral(word: &str) -> bool {

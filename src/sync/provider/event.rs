@@ -1,8 +1,7 @@
 //! The events that providers report, in one form for all of them.
 
-use std::time::UNIX_EPOCH;
-
-use refrain_base::clock::{self, Clock as _, Millis, SystemClock};
+use refrain_base::clock::{Clock as _, Millis, SystemClock};
+use refrain_lists::latest_instant;
 use serde_json::Value;
 
 /// An event about one address. It has no `Debug` implementation, so that it cannot reach a log by
@@ -118,17 +117,10 @@ pub fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Parses RFC 3339, RFC 2822 in UTC or Unix time. Whole seconds are rounded up, because an opt-out
+/// Parses RFC 3339, RFC 2822 or Unix time. Whole seconds are rounded up, because an opt-out
 /// that is dated too early would not revoke a consent from the same second.
 fn parse_time(text: &str) -> Option<u64> {
-    let rfc2822 = || {
-        let time = text.replace(" UTC", " GMT").replace(" +0000", " GMT");
-        let time = httpdate::parse_http_date(&time).ok()?;
-        let time = time.duration_since(UNIX_EPOCH).ok()?;
-        Some(time.as_secs().to_string())
-    };
-    let text = rfc2822().unwrap_or_else(|| text.to_owned());
-    let time = clock::said(&text, Millis::MAX).ok()??;
+    let time = latest_instant(text, Millis::MAX).ok()??;
     let millis = Millis::from_timestamp(&time)?.0;
     Some(millis + if time.nanos == 0 { 999 } else { 0 })
 }
@@ -148,6 +140,7 @@ mod tests {
             ("2026-12-01 10:00:00 UTC", Some(999)),
             ("Tue, 01 Dec 2026 10:00:00 UTC", Some(999)),
             ("Tue, 01 Dec 2026 10:00:00 +0000", Some(999)),
+            ("Tue, 01 Dec 2026 05:00:00 -0500", Some(999)),
             ("Mon, 01 Jan 0001 00:00:00 UTC", None),
             ("0", None),
             ("", None),
