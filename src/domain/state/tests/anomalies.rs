@@ -170,7 +170,7 @@ fn import_size_is_compared_with_previous_import() {
 
 #[test]
 fn oversized_import_right_after_previous_is_detected() {
-    for (level, expected) in [(6, 0), (7, 1)] {
+    for (level, expected) in [(1, 0), (FEATURE_LEVEL, 1)] {
         let mut harness = StateHarness::at_level(level);
         import(&mut harness, 1, 0, 150).unwrap();
         harness.now += limits::IMPORT_IDLE_BEFORE_NEXT_MS;

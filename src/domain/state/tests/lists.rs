@@ -121,17 +121,15 @@ fn appended_row_revokes_only_an_older_opt_in() {
 
 #[test]
 fn late_row_does_not_revoke_a_repeated_opt_in() {
-    for (level, is_allowed) in [(10, false), (11, true)] {
-        let mut harness = StateHarness::at_level(level);
-        import(&mut harness, "provider", &[(&[2], "sale", None)]);
-        harness.opt_in(&[1], &["sale"]).unwrap();
-        harness.now += 500;
-        assert!(!preference_outcome(&harness.opt_in(&[1], &["sale"])).2);
-        harness.now += 60_000;
-        harness.opt_in(&[1], &["sale"]).unwrap();
-        import(&mut harness, "provider", &[(&[1], "sale", Some(30))]);
-        assert_eq!(allows(&harness, &[1], "sale"), is_allowed, "{level}");
-    }
+    let mut harness = StateHarness::at_level(12);
+    import(&mut harness, "provider", &[(&[2], "sale", None)]);
+    harness.opt_in(&[1], &["sale"]).unwrap();
+    harness.now += 500;
+    assert!(!preference_outcome(&harness.opt_in(&[1], &["sale"])).2);
+    harness.now += 60_000;
+    harness.opt_in(&[1], &["sale"]).unwrap();
+    import(&mut harness, "provider", &[(&[1], "sale", Some(30))]);
+    assert!(allows(&harness, &[1], "sale"));
 }
 
 #[test]

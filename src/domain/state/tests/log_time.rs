@@ -42,7 +42,7 @@ fn denies(cluster: &StateHarness, subject: u8) -> bool {
 
 #[test]
 fn later_list_entry_outranks_opt_in_from_fast_clock() {
-    for level in [17, FEATURE_LEVEL] {
+    for level in [15, FEATURE_LEVEL] {
         // The list arrives before or after the clocks have reached log time.
         for (jump, delay) in [(YEAR, 0), (DAY, 2 * DAY)] {
             let mut cluster = after_jump(level, jump);
@@ -50,7 +50,7 @@ fn later_list_entry_outranks_opt_in_from_fast_clock() {
             cluster.state = restored(&cluster.state);
             cluster.now += delay;
             list(&mut cluster, 1, START + 500);
-            assert_eq!(denies(&cluster, 1), level > 17);
+            assert_eq!(denies(&cluster, 1), level > 15);
         }
     }
 }

@@ -115,8 +115,8 @@ fn parent_opt_out_applies_to_child_namespaces() {
 }
 
 #[test]
-fn allow_in_child_ends_with_consent_in_parent_at_level_16() {
-    let mut harness = company_at(16);
+fn allow_in_child_ends_with_consent_in_parent_at_level_15() {
+    let mut harness = company_at(15);
     let mut send = |change, purpose, valid_for_days| {
         harness.now += 1_000;
         let set = SetPreference {

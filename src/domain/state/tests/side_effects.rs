@@ -114,7 +114,7 @@ fn import_reports_the_consents_that_it_meets() {
 
 #[test]
 fn earlier_level_reports_no_side_effects() {
-    let mut harness = StateHarness::at_level(Feature::SideEffects.level() - 1);
+    let mut harness = StateHarness::at_level(12);
     sign_up(&mut harness, &[1, PHONE, 101]);
     assert!(!sign_up(&mut harness, &[2, PHONE, 102]));
     assert_eq!(import(&mut harness, &[1], "marketing", None), None);

@@ -1,18 +1,17 @@
 //! Property tests that run random command sequences against the domain.
 
 mod acknowledged_opt_outs;
-mod against_model;
 mod company;
 mod determinism;
 mod encodings;
 mod erasure;
 mod gates;
 mod history;
-mod model;
 mod never_lost;
 mod player;
 mod rejections;
 mod renamed;
+mod replay;
 mod restored;
 mod row_plans;
 mod rule_values;

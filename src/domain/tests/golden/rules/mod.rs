@@ -1,5 +1,5 @@
-//! Freezes the rules of every feature level with a script that uses every kind of command. The
-//! transcripts are in `tests/golden/domain/rules`.
+//! Freezes the rules of every released feature level with a script that uses every kind of command.
+//! The transcripts are in `tests/golden/domain/rules`.
 //!
 //! The commands of an existing level must never change, and neither must the pseudorandom numbers
 //! that select them. Guard each addition with its level, using [`Script::since`] or a new row in
@@ -19,6 +19,11 @@ mod transcript;
 use self::{kinds::KINDS, script::Script, transcript::Transcript};
 use crate::FEATURE_LEVEL;
 
+/// Returns the levels at which a release creates clusters.
+fn released_levels() -> impl Iterator<Item = u32> {
+    [1, 8, 12, 15].into_iter().chain(18..=FEATURE_LEVEL)
+}
+
 /// Upgrades a cluster from level 1 to `level`, because some commands only affect older data, and
 /// sends every kind of command. Then starts again with a cluster that is created at `level`.
 fn opening(level: u32) -> Script {
@@ -36,16 +41,16 @@ fn opening(level: u32) -> Script {
 }
 
 #[test]
-fn every_command_kind_matches_golden_at_every_level() {
-    for level in 1..=FEATURE_LEVEL {
+fn every_command_kind_matches_golden_at_released_levels() {
+    for level in released_levels() {
         opening(level);
     }
 }
 
 #[test]
 #[ignore = "slow: .ci/run"]
-fn long_script_matches_golden_at_every_level() {
-    for level in 1..=FEATURE_LEVEL {
+fn long_script_matches_golden_at_released_levels() {
+    for level in released_levels() {
         let mut script = opening(level);
         // Most rules are also frozen by the runs of other levels, but erasure starts at level 15.
         for _ in 0..if level == 15 { 24 } else { 4 } {
