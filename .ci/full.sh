@@ -4,7 +4,7 @@
 sections=(rules cluster connectors browser site-audit upgrade image clients migration services kubernetes release relay alerts valgrind faults seeds fuzz mutations-model mutations-gates mutations-scenarios mutations-seeds mutations-processes install features msrv advisories rustdoc)
 
 # Selects the ignored tests, except measurements and tools.
-slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
+slow=(--ignored --skip speed:: --skip seeds::one_seed)
 
 # The modules of the `processes` suite that run in the `cluster` section.
 cluster_tests=(backup:: damage:: encryption:: power_cuts:: restarts::)
