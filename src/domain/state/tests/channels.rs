@@ -29,8 +29,20 @@ fn repeated_request_is_recorded_but_its_retry_is_not() {
 }
 
 #[test]
+fn channel_requires_operator_signal_and_only_opt_outs() {
+    let mut harness = StateHarness::new();
+    let as_user = SetPreference { signal: Signal::User, ..by_phone(&mut harness, &["sale"]) };
+    let with_opt_in =
+        SetPreference { opt_in: names(&["ai_training"]), ..by_phone(&mut harness, &["sale"]) };
+    for set in [as_user, with_opt_in] {
+        let rejection = Body::SetPreference(set).validate().unwrap_err();
+        assert_eq!(rejection.reason(), "SIGNAL_INVALID");
+    }
+}
+
+#[test]
 fn command_with_channel_round_trips() {
-    let mut harness = StateHarness::at_level(FEATURE_LEVEL);
+    let mut harness = StateHarness::new();
     let body = Body::SetPreference(by_phone(&mut harness, &["sale"]));
     let command = harness.command(body);
     assert_eq!(Command::decode(&command.encode()).unwrap(), command);

@@ -200,7 +200,7 @@ impl<'a> RecordView<'a> {
         own.find(|own| own.kind() == StatementKind::Unconfirmed)
     }
 
-    /// Returns the [parts](Record::is_part) for a purpose and its ancestors.
+    /// Returns the [parts](Statement::is_part) for a purpose and its ancestors.
     fn parts(self, registry: &Registry, purpose: PurposeId) -> impl Iterator<Item = &'a Statement> {
         let of_step = move |step| self.own.of_purpose(step).chain(self.listed.of_purpose(step));
         registry.path(purpose).flat_map(of_step).filter(|record| record.is_part())
