@@ -49,7 +49,7 @@ impl Api {
         call.caller.authorize_namespace(&[Permission::OptOut, Permission::OptIn], &namespace)?;
         // An error of the whole call makes clients and load balancers try another node.
         self.authority().ensure_not_cut_off()?;
-        let settings = self.authority().token_settings(&namespace);
+        let settings = self.write_converter(&namespace, call.deadline.step()).await?.settings;
         // Normalizing and hashing a full batch would occupy the runtime for several milliseconds.
         let api = self.clone();
         let converted = async move { convert_all(&api.converter(settings), request.items) };

@@ -312,6 +312,20 @@ impl Api {
         Box::pin(read).await
     }
 
+    /// Returns a converter for a write. Catches up first if this node does not know the namespace,
+    /// because a node that is still replaying its log would omit the stored spellings.
+    pub async fn write_converter(
+        &self,
+        namespace: &Namespace,
+        deadline: Instant,
+    ) -> Result<Converter<'_>, Unavailable> {
+        let local = self.local_converter(namespace);
+        if local.settings.index.is_some() {
+            return Ok(local);
+        }
+        self.current_converter(namespace, deadline).await
+    }
+
     /// Runs `write`, which converts the subject's identifiers and passes the digest of the
     /// settings with its command. If that is rejected because this node's settings were stale,
     /// catches up and runs it again, until the deadline.
@@ -331,7 +345,7 @@ impl Api {
             Some(Converted { settings, tokens }) => {
                 Converter { api: self, settings: settings.clone(), subject: tokens.clone() }
             }
-            None => self.local_converter(namespace),
+            None => self.write_converter(namespace, deadline).await?,
         };
         loop {
             let digest = converter.settings.digest();
