@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::timer::ticks;
 use crate::{
     core::Core,
-    errors::{AdminError, Unavailable},
+    errors::{AdminError, Health, Unavailable},
     limits::{CLOCK_BEHIND_MS, MAX_CLOCK_AHEAD_MS, PEER_POLL_INTERVAL, TASK_INTERVAL},
     members::changes,
 };
@@ -97,9 +97,13 @@ fn log_fault(fault: Option<Fault>, logged: &mut Option<Fault>) {
 
 async fn hand_over(core: &Core, others: &[DescribeReply]) -> Result<(), AdminError> {
     let cluster = core.with_state(State::key_fingerprint);
+    // No node is ready until a leader has raised the feature level.
+    let awaits_raise = core.unserved_level().is_some();
+    let starting = Health::from(Err(Unavailable::Starting)).reason;
     let is_healthy = |node: &DescribeReply| {
         let key = cluster.is_none_or(|key| node.key_fingerprint[..] == key.0[..]);
-        node.ready && key && node.disk_free_bytes >= ACCEPT_FROM
+        let is_up = node.ready || awaits_raise && node.health == starting;
+        is_up && key && node.disk_free_bytes >= ACCEPT_FROM
     };
     let may_lead = |id| others.iter().any(|node| node.node_id == id && is_healthy(node));
     let to = changes::most_caught_up(core, may_lead).ok_or(AdminError::NoOtherVoter)?;

@@ -9,6 +9,7 @@ use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use refrain::node::domain::{Body, Command, MIN_SERVED_LEVEL};
 use refrain::node::storage::log::{Change, Done, Log, LogEnds, LogEntry, Position};
+use refrain::node::storage::{memory::MemoryFiles, space::DiskSpace};
 use refrain::proto::v1::{StatusRequest, cluster_service_client::ClusterServiceClient};
 use refrain_proto::persisted::{LogPayload, log_payload::Kind};
 use serde_json::json;
@@ -214,4 +215,18 @@ async fn upgrade(fixture: Fixture) {
 #[tokio::test]
 async fn cluster_raises_itself_despite_uneven_logs_and_killed_leader() {
     stream::iter(Fixture::all()).for_each_concurrent(3, upgrade).await;
+}
+
+#[tokio::test]
+async fn leader_with_full_disk_lets_another_node_raise() {
+    let fixture = Fixture::unpack("d311e2d");
+    let world = World::new(&fixture);
+    let full = MemoryFiles::default();
+    full.set_free_bytes(Some(1 << 20));
+    let mut disk = world.open_member(LEADER).await;
+    disk.space = Arc::new(DiskSpace::new(Arc::new(full), None));
+    // Only this node can win the election, because its log is longer.
+    let _leader = world.start_member(LEADER, disk, Uplink::default()).await;
+    let follower = start(&world, FOLLOWER).await;
+    assert_denied(&follower, &fixture.expected.cluster.opted_out).await;
 }
