@@ -9,9 +9,10 @@ use std::{
 
 use tempfile::TempDir;
 use test_support::assert_contains;
+use tonic::{Code, Status};
 
 use super::{refrain_command, status, stderr, stdout};
-use crate::fake::{Fake, permission_denied};
+use crate::fake::{Fake, Fault, error_status, permission_denied};
 
 const IMPORT: &str = "import input --purpose sale --report report.csv";
 
@@ -19,6 +20,11 @@ fn outdated_node() -> Fake {
     let node = Fake::start();
     node.model().is_outdated = true;
     node
+}
+
+/// The error for a principal without the `check` permission.
+fn tokens_denied() -> Status {
+    error_status(Code::PermissionDenied, "PERMISSION_DENIED", "not_applied")
 }
 
 fn directory_with_input(text: &str) -> TempDir {
@@ -63,7 +69,7 @@ fn commands_reject_outdated_cluster_before_any_output() {
 #[test]
 fn import_verifies_the_level_without_the_check_permission() {
     let (node, dir) = (outdated_node(), list());
-    node.model().denies_tokens = true;
+    node.model().tokens_error = Some(tokens_denied());
     assert_rejected(&run_in(&dir, &node, IMPORT));
     assert!(node.model().events.is_empty());
 
@@ -76,11 +82,23 @@ fn import_verifies_the_level_without_the_check_permission() {
 #[test]
 fn links_need_neither_the_check_nor_the_import_permission() {
     let (node, dir) = (Fake::start(), list());
-    node.model().denies_tokens = true;
+    node.model().tokens_error = Some(tokens_denied());
     node.fail([permission_denied()]);
     let output = run_in(&dir, &node, "identifiers link --file input --column account=account");
     assert_eq!(status(&output), 0, "{}", stderr(&output));
     assert_eq!(node.model().events.len(), 1);
+}
+
+/// A sidecar answers checks as its own principal, and forwards other calls without credentials.
+#[test]
+fn scrub_through_sidecar_needs_no_access_token() {
+    let (node, dir) = (Fake::start(), list());
+    let error = error_status(Code::Unauthenticated, "UNAUTHENTICATED", "not_applied");
+    node.model().tokens_error = Some(error.clone());
+    node.fail([Fault::Reject(error)]);
+    let output = run_in(&dir, &node, "scrub input --purpose sale --allowed -");
+    assert_eq!(status(&output), 0, "{}", stderr(&output));
+    assert_contains(&stdout(&output), &["ada@example.com"]);
 }
 
 #[test]

@@ -60,8 +60,8 @@ pub struct Model {
     pub revision_offset: i64,
     /// Whether the cluster responds as one below feature level 19.
     pub is_outdated: bool,
-    /// Whether `GetTokens` is denied, as for a principal without the `check` permission.
-    pub denies_tokens: bool,
+    /// If set, `GetTokens` returns this error.
+    pub tokens_error: Option<Status>,
 }
 
 impl Model {

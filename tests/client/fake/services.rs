@@ -294,9 +294,8 @@ impl PreferenceService for Api {
 
     async fn get_tokens(&self, _: Request<GetTokensRequest>) -> Reply<GetTokensResponse> {
         self.response_without_fault(|model| {
-            if model.denies_tokens {
-                let reason = "PERMISSION_DENIED";
-                return Err(error_status(Code::PermissionDenied, reason, "not_applied"));
+            if let Some(error) = &model.tokens_error {
+                return Err(error.clone());
             }
             let spelling = if model.is_outdated { String::new() } else { format!(".E{:032}", 2) };
             let token =
