@@ -166,7 +166,8 @@ pub fn parse_url(text: &str) -> Option<Url> {
 /// Returns the name in a `Set-Cookie` value, and whether the value deletes the cookie if it is
 /// received at `now`.
 pub fn parse_set_cookie(line: &str, now: Millis) -> (&str, bool) {
-    let Ok(cookie) = cookie::Cookie::parse(line) else {
+    // Scripts often give the zone of `Expires` as UTC, which the `cookie` crate does not accept.
+    let Ok(cookie) = cookie::Cookie::parse(line.replace(" UTC", " GMT")) else {
         // Browsers also store a cookie without a name.
         return ("", !line.contains('='));
     };
@@ -174,7 +175,8 @@ pub fn parse_set_cookie(line: &str, now: Millis) -> (&str, bool) {
         (Some(max_age), _) => max_age.is_zero(),
         (None, end) => end.is_some_and(|end| end.unix_timestamp() <= now.timestamp().seconds),
     };
-    (cookie.name_raw().unwrap_or_default(), is_expired || cookie.value().is_empty())
+    let name = line.split('=').next().unwrap_or_default().trim();
+    (name, is_expired || cookie.value().is_empty())
 }
 
 /// Returns whether a request for the URL leaves the browser.
@@ -204,6 +206,7 @@ mod tests {
             ("id=1; Max-Age=0", true),
             ("id=1; max-age=-1", true),
             ("id=1; Expires=Thu, 01 Jan 1970 00:00:00 GMT", true),
+            ("id=1; Expires=Thu, 01 Jan 1970 00:00:00 UTC", true),
             ("id=1; expires=Thu, 01-Jan-1970 00:00:01 GMT", true),
             ("id=1; Expires=Mon, 09 Mar 2026 00:00:00 GMT", true),
             ("id=1; Expires=Wed, 11 Mar 2026 00:00:00 GMT", false),
