@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::merge::{MergedRecords, MergedSubject};
-use super::statements::{DatedStatement, Holder, NO_EVENT, Statements};
+use super::statements::{DatedStatement, DatedStatements, Holder, NO_EVENT};
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Key, Statement, StatementKind};
 use crate::state::preferences::store::records::{StatementSet, SubjectRecords};
@@ -143,7 +143,7 @@ impl<'a> Timeline<'a> {
     fn new(subject: &'a AuditedSubject<'a>, history: &[Event]) -> Self {
         let AuditedSubject { query, graph, holders, .. } = subject;
         let PeriodQuery { state, namespace, .. } = *query;
-        let all = Statements::new(state, holders, history);
+        let all = DatedStatements::new(state, holders, history);
         let mut tokens = Vec::new();
         let inheritances = graph.inheritances_from(state, &|member| all.opt_outs_of(member));
         for person in inheritances.iter().filter(|person| person.namespace == namespace) {

@@ -1,5 +1,7 @@
 //! Collects every opt-out and opt-in that some identifiers have stated, for [`super::periods`].
 
+use std::collections::BTreeMap;
+
 use uuid::Uuid;
 
 use crate::state::State;
@@ -160,14 +162,16 @@ fn with_current_text(state: &State, opt_in: Statement) -> Statement {
 
 /// The statements of all holders.
 #[derive(Default)]
-pub struct Statements {
+pub struct DatedStatements {
     /// Each statement, with its member and its list.
     all: Vec<(usize, Option<ListName>, DatedStatement)>,
     /// The opt-outs that were inherited, with their own events.
     copies: Vec<(Key, Statement)>,
+    /// The opt-outs in `all` that were ever in effect, by member.
+    opt_outs: BTreeMap<usize, Vec<DatedStatement>>,
 }
 
-impl Statements {
+impl DatedStatements {
     pub fn new(state: &State, holders: &[Holder], history: &[Event]) -> Self {
         let mut statements = Self::default();
         for event in history {
@@ -183,6 +187,11 @@ impl Statements {
         }
         for holder in holders {
             statements.add_current(state, holder);
+        }
+        for (member, _, one) in &statements.all {
+            if one.record.opts_out() && one.until != Some(Millis(0)) {
+                statements.opt_outs.entry(*member).or_default().push(*one);
+            }
         }
         statements
     }
@@ -257,14 +266,10 @@ impl Statements {
         }
     }
 
-    fn opt_outs(&self, member: usize) -> impl Iterator<Item = &DatedStatement> {
-        let own = self.all.iter().filter(move |(holder, ..)| *holder == member);
-        own.map(|(.., one)| one).filter(|one| one.record.opts_out() && one.until != Some(Millis(0)))
-    }
-
     /// Returns a member's opt-outs, as the input of [`Graph::inheritances_from`].
     pub fn opt_outs_of(&self, member: usize) -> Vec<(Key, Statement)> {
-        self.opt_outs(member).map(|one| (one.key, one.record)).collect()
+        let opt_outs = self.opt_outs.get(&member).into_iter().flatten();
+        opt_outs.map(|one| (one.key, one.record)).collect()
     }
 
     pub fn opt_ins_of(&self, key: Key) -> impl Iterator<Item = DatedStatement> {
@@ -275,7 +280,7 @@ impl Statements {
     /// Returns an opt-out of [`Self::opt_outs_of`] as the token `heir` has or inherits it.
     pub fn passed_to(&self, heir: Key, source: &Source) -> Option<DatedStatement> {
         let (member, index) = source.origin?;
-        let stated = self.opt_outs(member).nth(index)?;
+        let stated = self.opt_outs.get(&member)?.get(index)?;
         let (purpose, at) = (source.topic.purpose, stated.record.stated_at());
         let is_own = stated.key == heir;
         let kind = layered_kind(is_own, source.topic.is_part);
