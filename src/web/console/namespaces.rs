@@ -210,7 +210,7 @@ fn edit_form(
             &current.type_aliases.join(" "),
         ),
     ];
-    let family = (current.devices_inherit.is_some() && !has_parent(current)).then(|| {
+    let family = (!has_parent(current)).then(|| {
         let label = "Purposes whose opt-outs apply in all child namespaces, wherever they arrive";
         ("family_purposes", label, current.family_purposes.join(" "))
     });
@@ -227,13 +227,11 @@ fn edit_form(
                             value=(if fields.has("what") { fields.get(field) } else { current });
                     }
                 }
-                @if let Some(current) = current.devices_inherit {
-                    @let inherits = devices_inherit(fields).unwrap_or(current);
-                    label { "Devices inherit the opt-outs of their users"
-                        select name="devices_inherit" {
-                            option value="yes" selected[inherits] { "Yes" }
-                            option value="no" selected[!inherits] { "No" }
-                        }
+                @let inherits = devices_inherit(fields).or(current.devices_inherit) == Some(true);
+                label { "Devices inherit the opt-outs of their users"
+                    select name="devices_inherit" {
+                        option value="yes" selected[inherits] { "Yes" }
+                        option value="no" selected[!inherits] { "No" }
                     }
                 }
                 (changes::buttons(fields, needs_approval))
