@@ -61,7 +61,7 @@ pub fn print_exit_message(text: &str) {
 /// Runs `write` on a new thread, and waits at most `LOG_FLUSH_TIMEOUT` for it. If the thread cannot
 /// be spawned, the output is lost and only the exit status indicates a failure.
 fn write_with_timeout(write: impl FnOnce() + Send + 'static) {
-    let (done, wait) = mpsc::channel::<()>();
+    let (done, wait) = mpsc::sync_channel::<()>(0);
     let _ = thread::Builder::new().spawn(move || {
         write();
         drop(done);

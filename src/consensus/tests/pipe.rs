@@ -10,7 +10,7 @@ use refrain_proto::peer::{
 };
 use tokio::{net::TcpListener, sync::Notify};
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, Streaming, body::Body, codegen::http, server::Grpc};
+use tonic::{Request, Response, Streaming, body::Body, codegen::http, server::Grpc};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 

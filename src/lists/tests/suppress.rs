@@ -1,7 +1,7 @@
 //! Tests for the suppression files of a scrub.
 
 use md5::{Digest as _, Md5};
-use sha2::{Digest as _, Sha256};
+use sha2::Sha256;
 
 use super::*;
 
