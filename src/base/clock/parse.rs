@@ -3,7 +3,7 @@
 use prost_types::Timestamp;
 
 /// Parses a duration such as `90m` and returns it in milliseconds. The unit must be one of `units`,
-/// so that `1M` is not taken for a month.
+/// so that `1M` is not parsed as a month.
 pub fn duration_ms(text: &str, units: &[&str]) -> Option<u64> {
     if !units.contains(&text.trim_start_matches(|c: char| c.is_ascii_digit())) {
         return None;
