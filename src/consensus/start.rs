@@ -34,7 +34,7 @@ use crate::keys::keyring::Keyring;
 use crate::keys::secrets::{SecretKeys, SigningKeys, SigningKind, WrappingKey, new_secret};
 use crate::reports::{store::ReportStore, violations::ViolationBuffer};
 use crate::spool::{Spool, replay::initial_key_fingerprint};
-use crate::status::{backups::Backups, site_audits};
+use crate::status::{backups::Backups, saved_reports};
 
 /// Number of events from which the journal is verified on a separate thread during startup.
 const PARALLEL_START_EVENTS: u64 = 1 << 14;
@@ -69,7 +69,7 @@ impl Consensus {
         let (log, files) = (parts.log.clone(), parts.files.clone());
         let entropy = parts.entropy.clone();
         let node_id = parts.identity.node_id;
-        let (connectors, site_audit_file) = site_audits::load(&*files);
+        let (connectors, site_audit_file) = saved_reports::load_site_audits(&*files);
         let backups = Backups::load(&*files);
         let stamp_keys = STAMPS.load_or_discard(&*files)?;
         let journal_keys = JOURNAL.load_or_discard(&*files)?;

@@ -9,14 +9,14 @@ use super::{
     connectors::{ConnectorError, ConnectorTable},
     report_file::ReportFile,
 };
-use crate::{core::Core, limits::MAX_BACKUP_DESTINATIONS};
+use crate::limits::MAX_BACKUP_DESTINATIONS;
 
 const FILE: &str = "backup_reports";
 const ENVELOPE: Envelope = Envelope { kind: b"RFLASTBACKUP", format: 1 };
 
 pub struct Backups {
     table: ConnectorTable,
-    file: ReportFile,
+    pub(super) file: ReportFile,
 }
 
 impl Backups {
@@ -40,24 +40,13 @@ impl Backups {
         self.table.merge(others);
         self.table.keep_newest(MAX_BACKUP_DESTINATIONS);
     }
-}
 
-impl Core {
-    /// Records that a backup to `destination` has just succeeded.
-    pub async fn report_backup(&self, destination: String) -> Result<(), ConnectorError> {
+    /// Records that a backup to `destination` succeeded at `now`.
+    pub fn report(&self, destination: String, now: Millis) -> Result<(), ConnectorError> {
         let status = ConnectorStatus { name: destination, ..ConnectorStatus::default() };
         // A destination has no owner, so that another principal can take over the backups.
-        self.backups.table.report("", status, self.now())?;
-        self.backups.table.keep_newest(MAX_BACKUP_DESTINATIONS);
-        self.save_backups().await;
+        self.table.report("", status, now)?;
+        self.table.keep_newest(MAX_BACKUP_DESTINATIONS);
         Ok(())
-    }
-
-    /// Writes the reports if they have changed. After a failure, the next poll of the members tries
-    /// again.
-    pub(crate) async fn save_backups(&self) {
-        let files = self.parts.files.clone();
-        let export = || self.backups.export(self.now());
-        self.backups.file.save(files, export).await;
     }
 }

@@ -7,7 +7,7 @@ pub mod connectors;
 mod evidence;
 mod memory;
 pub mod report_file;
-pub mod site_audits;
+pub mod saved_reports;
 mod stats;
 
 use std::sync::atomic::Ordering;
