@@ -102,7 +102,7 @@ impl From<TransferError> for AttemptError {
         let (message, is_fatal) = match error {
             TransferError::Http(error) => {
                 let is_invalid = error.is_builder();
-                let message = http::cause(error);
+                let message = http::proxied_cause(error);
                 // Detect whether a proxy rejected the connection. hyper-util does not export this
                 // error type, so match on the message.
                 let is_rejected = message.starts_with("tunnel error");

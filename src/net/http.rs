@@ -6,7 +6,7 @@
 //! Clients use HTTP/1.1 with a new connection for each request. Redirects, retries, proxies and
 //! timeouts are disabled unless the caller enables them.
 
-use std::{error::Error, io, panic, thread};
+use std::{env, error::Error, io, panic, thread};
 
 use reqwest::{Client, ClientBuilder, Response, redirect, retry};
 use rustls::{RootCertStore, pki_types::CertificateDer};
@@ -81,6 +81,19 @@ pub async fn read(mut response: Response, max: u64) -> Result<Vec<u8>, String> {
 /// Describes the root cause of an error. Omits the URL, which may contain a secret.
 pub fn cause(error: reqwest::Error) -> String {
     root(&error.without_url()).to_string()
+}
+
+/// Like [`cause`], for a [`proxied`] client. Names the proxy variable if the connection failed, but
+/// not its value, which may contain a password.
+pub fn proxied_cause(error: reqwest::Error) -> String {
+    let is_https = error.url().is_some_and(|url| url.scheme() == "https");
+    let is_set = |name: &&str| env::var_os(name).is_some_and(|value| !value.is_empty());
+    match ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"].into_iter().find(is_set) {
+        Some(name) if is_https && error.is_connect() => {
+            format!("{}; check the proxy in {name}, or list the host in NO_PROXY", cause(error))
+        }
+        _ => cause(error),
+    }
 }
 
 /// Like [`cause`], but adds a hint if a failed handshake suggests that the node does not use TLS.

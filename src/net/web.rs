@@ -153,7 +153,7 @@ pub fn loggable(url: &str) -> &str {
 }
 
 async fn send(request: RequestBuilder) -> anyhow::Result<Response> {
-    request.send().await.map_err(http::cause).map_err(Error::msg)
+    request.send().await.map_err(http::proxied_cause).map_err(Error::msg)
 }
 
 fn load_ca_file(file: &Path) -> anyhow::Result<RootCertStore> {

@@ -206,7 +206,7 @@ impl Api {
     async fn exchange(&self, request: Request) -> Result<reqwest::Response> {
         let client = if is_loopback(request.url()) { &self.direct } else { &self.remote };
         let response = client.execute(request).await;
-        response.map_err(|error| anyhow!("request failed: {}", net::cause(error)))
+        response.map_err(|error| anyhow!("request failed: {}", net::proxied_cause(error)))
     }
 
     async fn authenticate(&self, request: &mut Request) -> Result<()> {
