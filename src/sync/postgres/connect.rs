@@ -153,6 +153,11 @@ pub fn describe(error: Error) -> anyhow::Error {
              in transaction mode; use a direct connection or session pooling",
             error.code().code()
         ),
+        Some(error) if error.message().contains("channel binding") => anyhow!(
+            "{} (SQLSTATE {}); if a proxy terminates TLS, add `channel_binding=disable` to `url`",
+            error.message(),
+            error.code().code()
+        ),
         Some(error) => anyhow!("{} (SQLSTATE {})", error.message(), error.code().code()),
         None => error.into(),
     }
@@ -177,5 +182,25 @@ pub fn redact(error: Error) -> anyhow::Error {
             state.code()
         ),
         _ => describe(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncWriteExt as _, duplex};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn failed_channel_binding_names_the_setting() {
+        let (client, mut server) = duplex(1024);
+        // An `ErrorResponse` message, with a severity, a SQLSTATE and a text.
+        let fields = b"SFATAL\0C28000\0MSCRAM channel binding check failed\0\0";
+        server.write_u8(b'E').await.unwrap();
+        server.write_u32(u32::try_from(fields.len() + 4).unwrap()).await.unwrap();
+        server.write_all(fields).await.unwrap();
+        let error = Config::new().user("sync").connect_raw(client, NoTls).await.err().unwrap();
+        let text = describe(error).to_string();
+        assert!(text.contains("channel_binding=disable"), "{text}");
     }
 }
