@@ -25,7 +25,7 @@ use refrain_cli_client::{
     open_list, warn,
 };
 use refrain_client::{Import, ImportStep, TaggedResult};
-use refrain_domain::Region;
+use refrain_domain::{ListName, Region};
 use refrain_drop::{FileName, List};
 use refrain_lists::{Mapping, OtherChannels, Question, Table, TableError, list_name};
 use refrain_proto::v1::ImportHeader;
@@ -93,7 +93,7 @@ pub struct ImportArgs {
     /// that were already imported. If a person opted in after the previous import, importing their
     /// entry again does not cancel the opt-in.
     #[arg(long, value_name = "NAME")]
-    list: Option<String>,
+    list: Option<ListName>,
 
     /// Treat the file as a full export of the list
     ///
@@ -310,7 +310,7 @@ impl ImportArgs {
     /// default is empty.
     fn list(&self) -> String {
         if let Some(list) = &self.list {
-            return list.clone();
+            return list.as_str().to_owned();
         }
         if let Some(list) = self.drop_list() {
             return list.cluster_list_name();

@@ -456,3 +456,11 @@ fn consent_with_an_unknown_outcome_is_reported() {
     let report = std::fs::read_to_string(report).unwrap();
     assert!(report.contains("2,unconfirmed"), "{report}{}", stderr(&output));
 }
+
+#[test]
+fn dry_run_rejects_invalid_list_name() {
+    let csv = Csv::new("email\nada@example.com\n");
+    let output = csv.import(&Fake::start(), "--purpose sale --list Rückläufer --dry-run");
+    assert_eq!(status(&output), 64);
+    assert_contains(&stderr(&output), &["invalid list name"]);
+}
