@@ -13,7 +13,8 @@ use refrain_telemetry::traces::TARGET;
 use tracing::Dispatch;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
-    EnvFilter, Layer as _, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _,
+    EnvFilter, Layer as _, filter::LevelFilter, fmt, layer::SubscriberExt as _,
+    util::SubscriberInitExt as _,
 };
 
 use super::{
@@ -69,23 +70,29 @@ fn write_with_timeout(write: impl FnOnce() + Send + 'static) {
     let _ = wait.recv_timeout(LOG_FLUSH_TIMEOUT);
 }
 
-/// Installs the global subscriber, which logs to stderr and, if `traced` is set, collects spans.
-/// Call this once per process.
-pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGuard> {
-    let quiet = if settings.filter == DEFAULT_FILTER { QUIET } else { "" };
+fn filter(text: &str) -> anyhow::Result<EnvFilter> {
+    let quiet = if text == DEFAULT_FILTER { QUIET } else { "" };
+    // A mistyped level or target is a valid filter that matches nothing, and would hide all errors.
+    let has_default = text.split(',').any(|directive| directive.parse::<LevelFilter>().is_ok());
+    let floor = if has_default { "" } else { "refrain=warn," };
     // Never log the spans that exist only for trace export, regardless of the configured filter.
-    let filter = EnvFilter::try_new(format!("{}{quiet}", settings.filter))?
+    Ok(EnvFilter::try_new(format!("{floor}{text}{quiet}"))?
         .add_directive(format!("{TARGET}=off").parse()?)
         // Silence the phone number library, which logs spurious warnings about its own
         // non-geographic region code, 001.
-        .add_directive("rlibphonenumber=off".parse()?);
+        .add_directive("rlibphonenumber=off".parse()?))
+}
+
+/// Installs the global subscriber, which logs to stderr and, if `traced` is set, collects spans.
+/// Call this once per process.
+pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGuard> {
     // A slow or stalled log consumer must not block the node.
     let (sink, worker) = NonBlockingBuilder::default()
         .lossy(true)
         .buffered_lines_limit(LOG_QUEUE_CAPACITY)
         .thread_name("log")
         .finish(io::stderr());
-    subscriber(filter, settings.format, traced, sink.clone())
+    subscriber(filter(&settings.filter)?, settings.format, traced, sink.clone())
         .try_init()
         .context("cannot initialize logging")?;
     DROPPED_LINES.get_or_init(|| sink.error_counter());
@@ -135,6 +142,25 @@ mod tests {
     use tokio::{process::Command, time::timeout};
 
     use super::*;
+
+    #[test]
+    fn only_an_explicit_level_hides_warnings() {
+        for (text, has_warnings) in [
+            ("warning", true),
+            ("refrain::consensus=debug", true),
+            ("info", true),
+            ("error", false),
+            ("refrain=error", false),
+        ] {
+            let subscriber = tracing_subscriber::registry().with(filter(text).unwrap());
+            let is_enabled = || tracing::enabled!(tracing::Level::WARN);
+            assert_eq!(
+                tracing::subscriber::with_default(subscriber, is_enabled),
+                has_warnings,
+                "{text}"
+            );
+        }
+    }
 
     /// A failure aborts the test process.
     #[test]
