@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 
 use refrain_config::{PROXIED, REJECTED_LINKS, WITHOUT_SERVICES};
 use refrain_consensus::{NodeSettings, Setting, drift};
+use refrain_domain::MIN_SERVED_LEVEL;
 use refrain_formats::labels::size;
 use refrain_proto::v1::{Member, StatusResponse};
 use refrain_storage::space::ACCEPT_FROM;
 
 pub use self::{
     identifiers::TypeReport,
-    serving::{TrialCheck, unready},
+    serving::{TrialCheck, is_outdated, unready},
 };
 
 /// Clock skew above this many milliseconds is reported, because IDs and expiry times depend on the
@@ -56,6 +57,13 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
     let mut findings: Vec<Finding> = Vec::new();
     findings.extend(status.alarms.iter().cloned().map(fix));
     findings.extend(unready(status).into_iter().map(fix));
+    if is_outdated(status) {
+        findings.push(fix(format!(
+            "the cluster is at feature level {}, which this version does not support: follow \
+             \"Upgrade from below level {MIN_SERVED_LEVEL}\" in the upgrade guide",
+            status.feature_level
+        )));
+    }
     let nodes: Vec<&Member> = status.members.iter().filter(|member| member.reachable).collect();
     let reported: Vec<(u64, Vec<Setting>)> = nodes.iter().map(|node| settings(node)).collect();
     let all = reported.iter().map(|(node, settings)| NodeSettings { node: *node, settings });
@@ -342,6 +350,17 @@ mod tests {
                 *severity == Severity::Fix && text.contains("cluster's token key")
             };
             assert!(found.iter().all(is_expected), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn node_that_awaits_the_raise_is_not_told_to_catch_up() {
+        let health = refrain_proto::v1::Health { ready: false, reason: "starting".to_owned() };
+        let members = vec![Member { health: Some(health), ..node(1, "64") }];
+        for (feature_level, advice) in [(12, "level is raised"), (19, "caught up")] {
+            let members = members.clone();
+            let alarms = unready(&StatusResponse { feature_level, members, ..Default::default() });
+            assert!(alarms[0].contains(advice), "{alarms:?}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Determines whether the cluster answers checks, from two sources: the linearizable read that
 //! each node performs to report its readiness, and a trial check by the caller.
 
+use refrain_domain::MIN_SERVED_LEVEL;
 use refrain_proto::v1::{
     CheckRequest, Identifier, ListPurposesResponse, Member, StatusResponse, identifier::Form,
 };
@@ -57,6 +58,11 @@ impl TrialCheck {
     }
 }
 
+/// Returns whether the cluster exists, and its feature level is too low for this version.
+pub fn is_outdated(status: &StatusResponse) -> bool {
+    (1..MIN_SERVED_LEVEL).contains(&status.feature_level)
+}
+
 /// Returns an alarm for each reachable node that cannot answer checks.
 pub fn unready(status: &StatusResponse) -> Vec<String> {
     let reachable = status.members.iter().filter(|member| member.reachable);
@@ -79,6 +85,7 @@ fn unready_alarm(node: &Member, status: &StatusResponse) -> Option<String> {
         _ if status.alarms.iter().any(|alarm| alarm.starts_with(&moved)) => {
             "correct its peer address"
         }
+        "starting" if is_outdated(status) => "it serves only after the feature level is raised",
         "starting" | "replaying" | "recovering" => "wait until it has caught up",
         _ => "see its log",
     };

@@ -12,7 +12,7 @@ use refrain_cli_client::{
 };
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
-use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, unready};
+use refrain_doctor::{Finding, Severity, TrialCheck, caller_skew, examine, is_outdated, unready};
 use refrain_domain::{escaped, usual_deciding_type};
 use refrain_proto::v1::{
     Connector, ConnectorState, NamespaceSettings, Purpose, StatusResponse, UnlinkedAlias,
@@ -52,7 +52,7 @@ impl DoctorArgs {
             TrialCheck::Skipped(_) => unready(&status).is_empty(),
             TrialCheck::Failed(_) => false,
         };
-        if is_serving {
+        if is_serving && !is_outdated(&status) {
             match identifier_types::report(&session.client).await {
                 Ok(report) => {
                     findings.extend([report.findings(), report.reach_findings()].concat());

@@ -101,8 +101,9 @@ impl Core {
         Some(format!(
             "node {} does not serve at feature level {}. The cluster raises itself to level \
              {MIN_SERVED_LEVEL} once a majority of the voters is running and no running member is \
-             outdated: stop all nodes, and start this version on all of them. On Kubernetes, \
-             delete all pods together",
+             outdated, and cannot be rolled back afterward: stop all nodes, copy their data \
+             directories, and start this version on all of them. On Kubernetes, delete all pods \
+             together",
             NodeId(self.node_id()),
             self.unserved_level()?
         ))

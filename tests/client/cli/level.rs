@@ -102,6 +102,13 @@ fn scrub_through_sidecar_needs_no_access_token() {
 }
 
 #[test]
+fn doctor_fails_for_outdated_cluster() {
+    let output = run_in(&list(), &outdated_node(), "doctor");
+    assert_eq!(status(&output), 2, "{}", stderr(&output));
+    assert_contains(&stdout(&output), &["feature level 12", "Upgrade from below level 19"]);
+}
+
+#[test]
 fn provider_connector_rejects_outdated_cluster() {
     let dir = directory_with_input(
         "[webhook.mailer]\npurpose = 'sale'\naudience = { file = 'list.csv' }\n\
