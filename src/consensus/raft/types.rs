@@ -4,8 +4,7 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use openraft::{EntryPayload, type_config::alias as of};
-use prost::{Message as _, encoding::bytes::encoded_len};
-use refrain_domain::wire::Writer;
+use prost::Message as _;
 use refrain_proto::persisted::{Blank, LogPayload, log_payload::Kind};
 use refrain_storage::log::LogEntry;
 use serde::{Deserialize, Serialize};
@@ -23,9 +22,6 @@ openraft::declare_raft_types!(
         LeaderId = openraft::impls::leader_id_std::LeaderId<Self::Term, Self::NodeId>,
         AsyncRuntime = super::runtime::Runtime,
 );
-
-/// The number of the field `LogPayload.command`.
-const COMMAND_FIELD: u32 = 2;
 
 /// Term and index of a log entry.
 pub type LogId = of::LogIdOf<Types>;
@@ -90,12 +86,7 @@ pub fn to_stored(entry: Entry) -> io::Result<LogEntry> {
     let encode = |kind| LogPayload { kind: Some(kind) }.encode_to_vec();
     let payload = match entry.payload {
         EntryPayload::Blank => encode(Kind::Blank(Blank {})),
-        // The generated encoder would clone the command, which allocates.
-        EntryPayload::Normal(EncodedCommand(command)) => {
-            let mut payload = Vec::with_capacity(encoded_len(COMMAND_FIELD, &command));
-            Writer(&mut payload).encoded(COMMAND_FIELD, &command);
-            payload
-        }
+        EntryPayload::Normal(EncodedCommand(command)) => encode(Kind::Command(command)),
         EntryPayload::Membership(members) => encode(Kind::Membership(wire::to_json(&members)?)),
     };
     let payload = payload.into();
