@@ -3,16 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::{
-    Message as _,
-    encoding::{WireType, encode_key},
-    length_delimiter_len,
-};
+use prost::Message as _;
 use refrain_proto::persisted;
 
 use super::{Body, Command, Proposal};
 use crate::{
-    encoding::{self, DecodeError, Stored as _, wire::Writer},
+    encoding::{self, DecodeError, Stored as _},
     ids::{EventId, Millis},
     limits,
     names::Principal,
@@ -60,11 +56,12 @@ fn validate_proposal(body: &Body, encoded: &[u8]) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// A proposal with its encoding, which is shared by validation, forwarding and the log entry.
+/// A proposal with its encoding, which is shared by validation and forwarding.
 #[derive(Clone)]
 pub struct EncodedProposal {
     /// Shared, because every future on the write path would otherwise contain a copy.
     proposal: Arc<Proposal>,
+    stored: Arc<persisted::Proposal>,
     encoded: Bytes,
 }
 
@@ -79,8 +76,7 @@ impl EncodedProposal {
     pub fn new(proposal: Proposal, settings_digest: Option<u64>) -> Self {
         let stored = persisted::Proposal { settings_digest, ..proposal.store() };
         let encoded = stored.encode_to_vec().into();
-        let proposal = Arc::new(proposal);
-        Self { proposal, encoded }
+        Self { proposal: Arc::new(proposal), stored: Arc::new(stored), encoded }
     }
 
     /// Decodes the result of [`Self::bytes`].
@@ -110,17 +106,14 @@ impl EncodedProposal {
 
     /// Returns the encoded [`Command`].
     pub fn command(&self, received_at: Millis, event_id: EventId) -> Bytes {
-        let principal = self.proposal.principal.as_str();
-        // The principal is the proposal's first field. The one-byte key of its body follows. The
-        // digest comes last, and has the same field number in both messages.
-        let body = 1 + length_delimiter_len(principal.len()) + principal.len() + 1;
-        let mut command = Vec::with_capacity(self.command_bytes());
-        let mut fields = Writer(&mut command);
-        fields.number(1, received_at.0);
-        fields.bytes(2, event_id.0);
-        fields.bytes(3, principal);
-        encode_key(4, WireType::LengthDelimited, &mut command);
-        command.extend_from_slice(&self.encoded[body..]);
-        command.into()
+        let persisted::Proposal { principal, body, settings_digest } = (*self.stored).clone();
+        let command = persisted::Command {
+            received_at_ms: received_at.store(),
+            event_id: event_id.store(),
+            principal,
+            body,
+            settings_digest,
+        };
+        command.encode_to_vec().into()
     }
 }
