@@ -188,7 +188,7 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
     leaf.optional(34, derivation.map(|derivation| derivation as u64));
 }
 
-pub(super) fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
+fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
     message.bytes(1, subject.identifier_type.as_str());
     message.bytes(2, subject.token.to_bytes());
     message.optional_bytes(3, subject.parent_token);
@@ -198,7 +198,7 @@ pub(super) fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
     }
 }
 
-pub(super) fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
+fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
     let fields = Fields::<6>::of(message)?;
     Some(SubjectToken {
         identifier_type: fields.delimited(1).name()?,
@@ -210,11 +210,11 @@ pub(super) fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
     })
 }
 
-pub(super) fn read_request_id(value: Value<'_>) -> Option<RequestId> {
+fn read_request_id(value: Value<'_>) -> Option<RequestId> {
     RequestId::from_uuid(Uuid::from_bytes(value.array()?)).ok()
 }
 
-pub(super) fn read_region(value: Value<'_>) -> Option<Region> {
+fn read_region(value: Value<'_>) -> Option<Region> {
     Region::from_stored(value.text()?)
 }
 

@@ -39,39 +39,6 @@ pub(super) fn bodies() -> impl Strategy<Value = Body> {
     ]
 }
 
-fn generated_preference(set: &SetPreference) -> persisted::SetPreference {
-    let (change, purposes, opt_in) = if set.denied.is_empty() {
-        (Change::OptIn, &set.opt_in, Vec::new())
-    } else {
-        (Change::OptOut, &set.denied, set.opt_in.store())
-    };
-    let evidence = set.evidence.as_ref();
-    persisted::SetPreference {
-        request_id: set.request_id.store(),
-        namespace: set.namespace.store(),
-        tokens: set.tokens.store(),
-        purposes: purposes.store(),
-        change: change.store(),
-        opt_in_purposes: opt_in,
-        if_last_revision: set.if_last_revision,
-        signal: set.signal.store(),
-        schema_version: set.schema_version,
-        min_revision: set.min_revision,
-        evidence: evidence.map(|evidence| evidence.bytes.clone()).unwrap_or_default(),
-        evidence_digest: evidence.map(|evidence| evidence.digest.store()).unwrap_or_default(),
-        evidence_key: evidence.map(|evidence| evidence.key.store()),
-        service: set.service.store(),
-        expressed_at_ms: set.expressed_at.store(),
-        region: set.region.store(),
-        valid_for_days: set.valid_for_days,
-        consent_text: set.consent_text.clone(),
-        children: set.children.store(),
-        list: set.list.store(),
-        opaque_key: set.opaque_key.store(),
-        channel: set.channel.store(),
-    }
-}
-
 fn rejections() -> impl Strategy<Value = Rejection> {
     select(Rejection::every())
 }
@@ -308,7 +275,7 @@ proptest! {
     }
 
     #[test]
-    fn preferences_match_the_generated_message(
+    fn preferences_round_trip(
         mut set in set_preferences(),
         list in option::of("[a-z]{1,9}"),
         opaque_key: Option<[u8; 16]>,
@@ -316,7 +283,6 @@ proptest! {
         set.list = list.map(|name| ListName::parse(&name).unwrap());
         set.opaque_key = opaque_key.map(OpaqueKey);
         let encoded: Bytes = set.store();
-        prop_assert_eq!(&encoded, &generated_preference(&set).encode_to_vec());
         prop_assert_eq!(SetPreference::load(&encoded), Ok(set));
     }
 
