@@ -34,8 +34,8 @@ const RESULTS: u32 = 1;
 pub struct EncodedBatch {
     template: Vec<u8>,
     template_revision: u64,
-    pub(super) message: Vec<u8>,
-    pub(super) min_revisions: Vec<u64>,
+    message: Vec<u8>,
+    min_revisions: Vec<u64>,
 }
 
 impl EncodedBatch {
@@ -65,16 +65,6 @@ impl Client {
             template_revision: template.min_revision,
             ..EncodedBatch::default()
         }
-    }
-
-    pub(super) fn encode_batch(&self, requests: Vec<CheckRequest>) -> EncodedBatch {
-        let mut batch = EncodedBatch::default();
-        for mut request in requests {
-            self.fill_defaults(&mut request);
-            message::encode(ITEMS, &request, &mut batch.message);
-            batch.min_revisions.push(request.min_revision);
-        }
-        batch
     }
 
     /// Like [`Self::batch_check`], but calls `visit` with each result instead of allocating it. A

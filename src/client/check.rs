@@ -1,6 +1,9 @@
 //! Fail-closed checks that determine whether a person's data may be processed.
 
-use refrain_proto::v1::{BatchCheckResponse, CheckRequest, CheckResponse, batch_check_item};
+use prost::Message as _;
+use refrain_proto::v1::{
+    BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse, batch_check_item,
+};
 
 use super::{
     Client,
@@ -45,9 +48,8 @@ impl Client {
     ///
     /// The results are in request order. If the call itself fails, every result is a denial.
     pub async fn batch_check(&self, requests: Vec<CheckRequest>) -> Vec<Result<Allowed, Denied>> {
-        let batch = self.encode_batch(requests);
-        let min_revisions = batch.min_revisions;
-        let error = match self.batch_response(batch.message, min_revisions.len()).await {
+        let min_revisions: Vec<_> = requests.iter().map(|request| request.min_revision).collect();
+        let error = match self.batch(requests).await {
             Ok(response) if response.results.len() == min_revisions.len() => {
                 let items = response.results.into_iter().zip(min_revisions);
                 return items.map(|(item, min)| evaluate_item(item, min)).collect();
@@ -60,16 +62,12 @@ impl Client {
 
     /// Runs a batch of checks and returns the raw response.
     #[doc(hidden)]
-    pub async fn batch(&self, items: Vec<CheckRequest>) -> Result<BatchCheckResponse, Error> {
+    pub async fn batch(&self, mut items: Vec<CheckRequest>) -> Result<BatchCheckResponse, Error> {
         let count = items.len();
-        self.batch_response(self.encode_batch(items).message, count).await
-    }
-
-    async fn batch_response(
-        &self,
-        message: Vec<u8>,
-        count: usize,
-    ) -> Result<BatchCheckResponse, Error> {
+        for item in &mut items {
+            self.fill_defaults(item);
+        }
+        let message = BatchCheckRequest { items }.encode_to_vec();
         let mut response = BatchCheckResponse::default();
         response.results.reserve(count.min(crate::limits::MAX_BATCH_ITEMS));
         self.send_batch(message, &mut response).await?;
