@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes the fixture of a release, with the responses of that release's own binary.
 
-REFRAIN_BIN=path/to/refrain tests/golden/generator/generate.py NAME
+REFRAIN_BIN=path/to/refrain tests/golden/generator/freeze.py NAME
 """
 
 import hashlib
