@@ -284,7 +284,7 @@ impl ClientBuilder {
             endpoints,
             settings,
             latest_write_ms: AtomicU64::new(0),
-            is_level_probed: AtomicBool::new(false),
+            has_level_19: AtomicBool::new(false),
             combiner: self.combine_checks.then(Combiner::new),
             permits: super::permit::Permits::default(),
             seen_warnings: SeenWarnings::new(),

@@ -16,14 +16,14 @@ const OUTDATED: &str = "the cluster is below feature level 19, which this versio
 
 impl Client {
     /// Fails with `FEATURE_LEVEL_NEEDED` if the cluster is below feature level 19. Sends nothing
-    /// after its first success. An empty name means the client's namespace.
+    /// once the cluster has passed. An empty name means the client's namespace.
     ///
-    /// Also succeeds if the namespace is unknown, or if the caller may neither check nor import in
-    /// it, as through a sidecar without an access token. The caller's own request then reports any
-    /// error.
+    /// Succeeds without a result if the namespace is unknown, or if the caller may neither check
+    /// nor import in it, as through a sidecar without an access token. The caller's own request
+    /// then reports any error.
     #[doc(hidden)]
     pub async fn require_level_19(&self, namespace: &str) -> Result<(), Error> {
-        if self.0.is_level_probed.load(Ordering::Relaxed) {
+        if self.0.has_level_19.load(Ordering::Relaxed) {
             return Ok(());
         }
         let is_unusable = |error: &Error| {
@@ -34,14 +34,15 @@ impl Client {
             probed => probed,
         };
         match probed {
+            Ok(true) => {
+                self.0.has_level_19.store(true, Ordering::Relaxed);
+                Ok(())
+            }
             Ok(false) => {
                 Err(Error::local(Code::FailedPrecondition, "FEATURE_LEVEL_NEEDED", OUTDATED))
             }
-            Err(error) if !is_unusable(&error) => Err(error),
-            Ok(true) | Err(_) => {
-                self.0.is_level_probed.store(true, Ordering::Relaxed);
-                Ok(())
-            }
+            Err(error) if is_unusable(&error) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 

@@ -91,8 +91,8 @@ struct Inner {
     settings: Settings,
     /// The latest write timestamp reported by the cluster, in milliseconds since the Unix epoch.
     latest_write_ms: AtomicU64,
-    /// Whether [`Client::require_level_19`] has succeeded.
-    is_level_probed: AtomicBool,
+    /// Whether [`Client::require_level_19`] has verified the cluster.
+    has_level_19: AtomicBool,
     combiner: Option<combine::Combiner>,
     permits: permit::Permits,
     seen_warnings: SeenWarnings,
