@@ -101,6 +101,13 @@ impl ListName {
         }
     }
 
+    /// Parses a name from a caller. Rejects qualified names, which are used only internally to
+    /// refer to a list in the parent namespace.
+    pub fn parse_unqualified(text: &str) -> Result<Self, Rejection> {
+        let name = Self::parse(text)?;
+        if name.is_qualified() { Err(Rejection::ListInvalid) } else { Ok(name) }
+    }
+
     /// Returns the list name used for imports that do not specify a list. Unlike a named list, this
     /// list may contain imports from unrelated sources.
     pub fn unnamed() -> Self {

@@ -38,15 +38,8 @@ pub fn optional_namespace(name: &str) -> Result<Option<Namespace>, Rejection> {
     named.then(|| Namespace::parse(name)).transpose()
 }
 
-/// Parses an optional list name. Rejects qualified names, which are used only internally to refer
-/// to a list in the parent namespace.
 pub fn optional_list(name: &str) -> Result<Option<ListName>, Rejection> {
-    let named = !name.is_empty();
-    let list = named.then(|| ListName::parse(name)).transpose()?;
-    match list {
-        Some(list) if list.is_qualified() => Err(Rejection::ListInvalid),
-        list => Ok(list),
-    }
+    (!name.is_empty()).then(|| ListName::parse_unqualified(name)).transpose()
 }
 
 pub fn optional_service(name: &str) -> Result<Option<ServiceName>, Rejection> {

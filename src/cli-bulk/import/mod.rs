@@ -92,7 +92,7 @@ pub struct ImportArgs {
     /// Use the same name every time you import the same list, so that Refrain can recognize entries
     /// that were already imported. If a person opted in after the previous import, importing their
     /// entry again does not cancel the opt-in.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = ListName::parse_unqualified)]
     list: Option<ListName>,
 
     /// Treat the file as a full export of the list

@@ -460,7 +460,9 @@ fn consent_with_an_unknown_outcome_is_reported() {
 #[test]
 fn dry_run_rejects_invalid_list_name() {
     let csv = Csv::new("email\nada@example.com\n");
-    let output = csv.import(&Fake::start(), "--purpose sale --list Rückläufer --dry-run");
-    assert_eq!(status(&output), 64);
-    assert_contains(&stderr(&output), &["invalid list name"]);
+    for name in ["Rückläufer", "exports/march"] {
+        let output = csv.import(&Fake::start(), &format!("--purpose sale --list {name} --dry-run"));
+        assert_eq!(status(&output), 64, "{name}");
+        assert_contains(&stderr(&output), &["invalid list name"]);
+    }
 }
