@@ -203,7 +203,7 @@ async fn write_returns_receipt_on_request() {
     assert_eq!(same.event, verified.event);
 
     let body = serde_json::json!({
-        "identifiers": [{ "type": "email", "value": "bob@example.com" }],
+        "identifiers": [{ "type": "email", "value": "bob.lee@example.com" }],
         "preferences": { "sale": "out" },
         "receipt": true,
     });
@@ -211,7 +211,8 @@ async fn write_returns_receipt_on_request() {
     let document = changed["receipt"].to_string();
     let verified = receipt::verify_json(document.as_bytes(), &keys).expect("whole");
     assert_eq!(verified.event.id.to_string(), changed["event_id"]);
-    assert!(!document.contains("bob"));
+    // The dot keeps the name from occurring in a base64 signature by chance.
+    assert!(!document.contains("bob.lee"));
 }
 
 /// The receipt for a repeated opt-out contains the event of the original opt-out. If the two
