@@ -154,7 +154,7 @@ pub enum AdminError {
     TokenKeyDiffers { address: String },
     #[error(
         "the node at {address} supports feature level {known}, but level {needed} is required: \
-         upgrade that node first"
+         upgrade that node first, as the upgrade guide describes for your feature level"
     )]
     FeatureLevelTooLow { address: String, known: u32, needed: u32 },
     #[error(

@@ -90,7 +90,7 @@ pub fn proxied_cause(error: reqwest::Error) -> String {
     let is_set = |name: &&str| env::var_os(name).is_some_and(|value| !value.is_empty());
     match ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"].into_iter().find(is_set) {
         Some(name) if is_https && error.is_connect() => {
-            format!("{}; check the proxy in {name}, or list the host in NO_PROXY", cause(error))
+            format!("{}; the proxy in {name} applies unless NO_PROXY lists the host", cause(error))
         }
         _ => cause(error),
     }

@@ -73,7 +73,8 @@ fn write_with_timeout(write: impl FnOnce() + Send + 'static) {
 fn filter(text: &str) -> anyhow::Result<EnvFilter> {
     let quiet = if text == DEFAULT_FILTER { QUIET } else { "" };
     // A mistyped level or target is a valid filter that matches nothing, and would hide all errors.
-    let has_default = text.split(',').any(|directive| directive.parse::<LevelFilter>().is_ok());
+    let has_default =
+        text.split_terminator(',').any(|directive| directive.parse::<LevelFilter>().is_ok());
     let floor = if has_default { "" } else { "refrain=warn," };
     // Never log the spans that exist only for trace export, regardless of the configured filter.
     Ok(EnvFilter::try_new(format!("{floor}{text}{quiet}"))?
@@ -148,6 +149,7 @@ mod tests {
         for (text, has_warnings) in [
             ("warning", true),
             ("refrain::consensus=debug", true),
+            ("refrain::consensus=debug,", true),
             ("info", true),
             ("error", false),
             ("refrain=error", false),

@@ -211,6 +211,6 @@ fn unreachable_proxy_is_named_without_its_password() {
     let mut command = refrain_command(&node);
     command.current_dir(&dir).args(["sync", "--config", "sync.toml", "--dry-run"]);
     let output = command.env("HTTPS_PROXY", "http://ada:hunter2@127.0.0.1:1").output().unwrap();
-    assert_contains(&stderr(&output), &["check the proxy in HTTPS_PROXY"]);
+    assert_contains(&stderr(&output), &["the proxy in HTTPS_PROXY"]);
     assert!(!stderr(&output).contains("hunter2"));
 }

@@ -18,7 +18,7 @@ const IMPORT: &str = "import input --purpose sale --report report.csv";
 
 fn outdated_node() -> Fake {
     let node = Fake::start();
-    node.model().is_outdated = true;
+    node.model().outdated_level = Some(12);
     node
 }
 
@@ -73,7 +73,7 @@ fn import_verifies_the_level_without_the_check_permission() {
     assert_rejected(&run_in(&dir, &node, IMPORT));
     assert!(node.model().events.is_empty());
 
-    node.model().is_outdated = false;
+    node.model().outdated_level = None;
     let output = run_in(&dir, &node, IMPORT);
     assert_eq!(status(&output), 0, "{}", stderr(&output));
     assert_eq!(node.model().events.len(), 1);
@@ -150,6 +150,6 @@ fn postfix_connector_defers_mail_until_the_cluster_is_upgraded() {
         responses.next().unwrap()
     };
     assert_contains(&action(), &["action=DEFER_IF_PERMIT"]);
-    node.model().is_outdated = false;
+    node.model().outdated_level = None;
     assert_eq!(action(), "action=DUNNO");
 }

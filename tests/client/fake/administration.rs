@@ -46,7 +46,7 @@ impl ClusterService for Api {
                 term: 3,
                 members: model.members.clone(),
                 alarms: model.alarms.clone(),
-                feature_level: if model.is_outdated { 12 } else { 19 },
+                feature_level: model.outdated_level.unwrap_or(19),
                 ..StatusResponse::default()
             })
         })

@@ -58,8 +58,8 @@ pub struct Model {
     /// Removes the first result from each batch response.
     pub omits_first_result: bool,
     pub revision_offset: i64,
-    /// Whether the cluster responds as one below feature level 19.
-    pub is_outdated: bool,
+    /// If set, the cluster responds as one at this feature level, which is below 19.
+    pub outdated_level: Option<u32>,
     /// If set, `GetTokens` returns this error.
     pub tokens_error: Option<Status>,
 }

@@ -287,7 +287,7 @@ impl PreferenceService for Api {
         }
         self.response(|model| {
             let next_row = model.imports.get(&id).copied().unwrap_or_default();
-            Ok(GetImportResponse { next_row, accepts_bounces: !model.is_outdated })
+            Ok(GetImportResponse { next_row, accepts_bounces: model.outdated_level.is_none() })
         })
         .await
     }
@@ -297,7 +297,8 @@ impl PreferenceService for Api {
             if let Some(error) = &model.tokens_error {
                 return Err(error.clone());
             }
-            let spelling = if model.is_outdated { String::new() } else { format!(".E{:032}", 2) };
+            let spelling =
+                if model.outdated_level.is_some() { String::new() } else { format!(".E{:032}", 2) };
             let token =
                 refrain::client::identifier::token("account", format!("1:{:032}{spelling}", 1));
             Ok(GetTokensResponse { tokens: vec![token] })

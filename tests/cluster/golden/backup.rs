@@ -1,4 +1,4 @@
-//! Backups with a full and an incremental part. The first release has none.
+//! Backups that a release wrote and continued once. The first release has none.
 
 use test_support::{Node, assert_contains, eventually, expect};
 

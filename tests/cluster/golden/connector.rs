@@ -1,4 +1,4 @@
-//! The state of a SendGrid connector that has imported one opt-out and written another.
+//! The state of a provider connector that has imported one opt-out and written another.
 
 use std::fs;
 

@@ -93,7 +93,7 @@ impl Fixture {
         let entries = fs::read_dir(root().join("tests/golden/data")).unwrap();
         let mut names: Vec<_> =
             entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-        assert!(!names.is_empty(), "tests/golden/data is empty");
+        assert!(names.len() >= 6, "a release is missing from {names:?}");
         names.sort();
         names.into_iter().map(|name| Self::unpack(&name))
     }
