@@ -6,7 +6,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use test_support::{assert_contains, binary, write_secret};
+use test_support::{Cluster, assert_contains, binary, isolated_command, write_secret};
 
 const SECRET: &str = "Zq8hunter2Xv4Lm9";
 
@@ -218,4 +218,24 @@ fn help_omits_secret_variables() {
     let line = "REFRAIN_CERT_FILE=$PEM REFRAIN_ENDPOINT=u:SECRET@127.0.0.1:1 check --help";
     let (_, text) = run_without_leak(line, "");
     assert_contains(&text, &["REFRAIN_CERT_FILE", "REFRAIN_ENDPOINT"]);
+}
+
+#[tokio::test]
+async fn unreachable_proxy_is_named_without_its_password() {
+    let cluster = Cluster::start(1, &[]).await;
+    let config = "[sendgrid.mail]\npurpose = 'sale'\napi_key_file = 'key'\ngroup = 7\n\
+        api_url = 'https://provider.invalid'\naudience = { file = 'list.csv' }\n";
+    for (name, text) in [("sync.toml", config), ("key", "test"), ("list.csv", "email\n")] {
+        std::fs::write(cluster.dir.path().join(name), text).unwrap();
+    }
+    let output = isolated_command()
+        .args(["sync", "--config", "sync.toml", "--dry-run"])
+        .current_dir(&cluster.dir)
+        .env("REFRAIN_ENDPOINT", &cluster.nodes[0].client)
+        .env("HTTPS_PROXY", format!("http://ada:{SECRET}@127.0.0.1:1"))
+        .output()
+        .unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert_contains(&text, &["the proxy in HTTPS_PROXY"]);
+    assert!(!text.contains(SECRET), "{text}");
 }

@@ -199,18 +199,3 @@ fn invalid_arguments_exit_64_and_help_exits_0() {
     assert!(stdout(&run(&node, "import --help")).contains(".refrain-import"));
     assert_eq!(node.calls(), 0);
 }
-
-#[test]
-fn unreachable_proxy_is_named_without_its_password() {
-    let (node, dir) = (Fake::start(), tempfile::tempdir().unwrap());
-    let config = "[sendgrid.mail]\npurpose = 'sale'\napi_key_file = 'key'\ngroup = 7\n\
-        api_url = 'https://provider.invalid'\naudience = { file = 'list.csv' }\n";
-    for (name, text) in [("sync.toml", config), ("key", "test"), ("list.csv", "email\n")] {
-        std::fs::write(dir.path().join(name), text).unwrap();
-    }
-    let mut command = refrain_command(&node);
-    command.current_dir(&dir).args(["sync", "--config", "sync.toml", "--dry-run"]);
-    let output = command.env("HTTPS_PROXY", "http://ada:hunter2@127.0.0.1:1").output().unwrap();
-    assert_contains(&stderr(&output), &["the proxy in HTTPS_PROXY"]);
-    assert!(!stderr(&output).contains("hunter2"));
-}
