@@ -66,7 +66,16 @@ async fn raised_node_repeats_responses_and_accepts_links() {
             }
             let body = if body.is_null() { String::new() } else { body.to_string() };
             let actual = send(address, method, path, &headers, body).await.json();
-            if !is_subset(response, &actual) {
+            let mut response = response.clone();
+            // Before level 15, a node did not record that it had saved all reports when it stopped.
+            // They are still there, but count as complete only from the restart.
+            if let Some(since) = response.get_mut("complete_since")
+                && fixture.expected.feature_level < 15
+            {
+                assert!(actual["complete_since"].as_str() > since.as_str(), "{actual}");
+                *since = actual["complete_since"].clone();
+            }
+            if !is_subset(&response, &actual) {
                 differences.push(format!("{route}\n  expected: {response}\n  actual: {actual}"));
             }
         }

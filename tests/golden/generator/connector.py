@@ -26,7 +26,9 @@ def sync(node: Node) -> list[Json]:
 
     class SendGrid(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            is_first_page = self.path.startswith("/v3/asm/suppressions") and "offset=0" in self.path
+            # The first release with connectors requests the listing without pages.
+            path, _, query = self.path.partition("?")
+            is_first_page = path == "/v3/asm/suppressions" and (not query or "offset=0" in query)
             self.respond({"id": 7} if "/groups/" in self.path else suppressions if is_first_page else [])
 
         def do_POST(self) -> None:
@@ -49,5 +51,6 @@ def sync(node: Node) -> list[Json]:
         (node.home / "refrain-sync.toml").write_text(f'{CONFIG}api_url = "http://127.0.0.1:{server.server_port}"\n')
         node.run("sync --once")
         server.shutdown()
+    assert "OPT_OUT" in node.run("history --email sam@example.com")
     assert [row["email"] for row in suppressions] == ["sam@example.com", "ruth@example.com"]
     return suppressions
