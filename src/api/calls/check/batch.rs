@@ -172,13 +172,16 @@ impl Api {
                     let tokenizer = settings.tokenizer(&self.parts().token_key);
                     let service = params.service.clone();
                     let mut review = self.review(settings, &service);
-                    // Deriving all tokens first lets the cache misses of the lookups overlap.
+                    let first_token = decided.tokens.len();
                     let subjects = run.iter().map(|item| {
                         let identifiers = batch.identifiers(item);
                         let range = tokenizer.append_tokens(identifiers, &mut decided.tokens)?;
                         Ok((range, review.strictly(identifiers, Access::Read)?))
                     });
                     let subjects: Vec<_> = subjects.collect();
+                    if run.len() > 1 {
+                        state.prefetch_checks(&decided.tokens[first_token..]);
+                    }
                     decided.add_run((state, at), params, subjects.into_iter());
                 }
                 Err(failure) => decided.items.extend(run.iter().map(|_| Err(failure.clone()))),

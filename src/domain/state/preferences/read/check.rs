@@ -90,6 +90,12 @@ impl CheckPlan<'_> {
 }
 
 impl State {
+    /// Loads the records that checks of `tokens` will read into the CPU's cache, so that the cache
+    /// misses of a batch overlap.
+    pub fn prefetch_checks(&self, tokens: &[SubjectToken]) {
+        self.records.prefetch_records(tokens.iter().map(|subject| subject.token));
+    }
+
     /// Decides whether the subject's data may be used for a purpose. If the tokens disagree, the
     /// least permissive result wins.
     ///

@@ -128,12 +128,19 @@ impl Records {
         links.map(|(key, link)| link.next(key))
     }
 
+    /// Loads the records of `tokens` into the CPU's cache.
+    pub fn prefetch_records(&self, tokens: impl Iterator<Item = Token>) {
+        CompactMap::prefetch(
+            tokens.map(|token| (&self.token_shard(token).first, Key::new(NamespaceId(0), token))),
+        );
+    }
+
     /// Loads the memory that writes to `tokens` will read into the CPU's cache.
     pub fn prefetch(&self, tokens: &[Token]) {
         let shards = || {
             tokens.iter().map(|token| (self.token_shard(*token), Key::new(NamespaceId(0), *token)))
         };
-        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.first, key)));
+        self.prefetch_records(tokens.iter().copied());
         CompactMap::prefetch(shards().map(|(shard, key)| (&shard.links, key)));
         CompactMap::prefetch(shards().map(|(shard, key)| (&shard.link_imports, key)));
         CompactMap::prefetch(shards().map(|(shard, key)| (&shard.numbers, key)));
