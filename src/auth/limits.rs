@@ -8,7 +8,7 @@ pub use refrain_base::limits::*;
 // OIDC issuers
 
 /// Maximum time for which cached signing keys remain in use while their issuer is unreachable.
-pub const ISSUER_KEYS_MAX_AGE: Duration = Duration::from_secs(24 * 60 * 60);
+pub const ISSUER_KEYS_MAX_AGE: Duration = Duration::from_hours(24);
 
 // Rate limiting
 

@@ -1,5 +1,7 @@
 //! Backup encryption. Uses the age format, so the standard `age` tool can also decrypt the objects.
 
+#![expect(deprecated, reason = "released backups and the packaged `age` tools use X25519 keys")]
+
 use std::{
     collections::BTreeSet,
     fs::OpenOptions,

@@ -6,7 +6,7 @@ mod parse;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prost_types::Timestamp;
-use rand::RngCore as _;
+use rand::Rng as _;
 
 pub use self::parse::{duration_ms, moment};
 

@@ -270,7 +270,7 @@ pub const MAX_PAGE_LINK_MINUTES: u32 = 24 * 60;
 /// configuration error.
 pub const MAX_LOGO_BYTES: usize = 48 << 10;
 /// Minimum interval between a node's requests to the mailer for the same recipient.
-pub const MAILER_COOLDOWN: Duration = Duration::from_secs(5 * 60);
+pub const MAILER_COOLDOWN: Duration = Duration::from_mins(5);
 /// Maximum number of distinct recipients that a node may ask the mailer to contact within
 /// [`MAILER_COOLDOWN`]. At the limit, visitors are asked to try again later.
 pub const MAX_MAILER_RECIPIENTS: usize = 10_000;
@@ -316,10 +316,10 @@ pub const MAX_MAPPING_ENTRIES: usize = 1_024;
 pub const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Total time that the console spends reading an uploaded list before it rejects the list. An
 /// import that has begun to write is exempt.
-pub const UPLOAD_READ_TIMEOUT: Duration = Duration::from_secs(2 * 60);
+pub const UPLOAD_READ_TIMEOUT: Duration = Duration::from_mins(2);
 /// Timeout for receiving an upload. Sending the result back to the client has a separate timeout of
 /// the same length.
-pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+pub const UPLOAD_TIMEOUT: Duration = Duration::from_mins(5);
 /// Maximum number of uploads that a node's console processes concurrently. Error: `OVERLOADED`.
 pub const MAX_CONCURRENT_UPLOADS: usize = 3;
 /// Maximum number of concurrent uploads of one principal to a node. Error: `OVERLOADED`.

@@ -105,9 +105,9 @@ mod tests {
 
     #[test]
     fn override_duration_accepts_minutes_to_days() {
-        assert_eq!(parse_long_duration("30m"), Ok(Duration::from_secs(1_800)));
+        assert_eq!(parse_long_duration("30m"), Ok(Duration::from_mins(30)));
         assert_eq!(parse_long_duration("2h"), Ok(Duration::from_secs(7_200)));
-        assert_eq!(parse_long_duration("1d"), Ok(Duration::from_secs(86_400)));
+        assert_eq!(parse_long_duration("1d"), Ok(Duration::from_hours(24)));
         for bad in ["", "h", "0h", "2", "2s", "-1h", "1.5h", "367d", "18446744073709551615d"] {
             assert!(parse_long_duration(bad).is_err(), "{bad}");
         }

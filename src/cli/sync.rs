@@ -447,7 +447,7 @@ async fn status(session: &Session) -> CommandResult {
                 ("KIND", &|row| Plain.cell(&row.1.kind)),
                 ("LAG", &|row| {
                     let lag = row.1.lag_ms.map(Duration::from_millis);
-                    Plain.cell(lag.map(format_duration).unwrap_or_default())
+                    Plain.cell(lag.map_or_default(format_duration))
                 }),
                 ("LAST FULL RUN", &|row| Plain.cell(rfc3339(row.1.last_full_run_at.as_ref()))),
                 ("IDENTIFIERS", &|row| Plain.cell(group_digits(row.1.identifiers))),

@@ -278,7 +278,7 @@ impl Error {
         let code = status.code();
         let info = status.get_details_error_info();
         let from_refrain = info.is_some();
-        let (reason, metadata) = info.map(|info| (info.reason, info.metadata)).unwrap_or_default();
+        let (reason, metadata) = info.map_or_default(|info| (info.reason, info.metadata));
         let message = if !from_refrain && code == Code::Unimplemented {
             "the server does not implement this call; if the endpoint is a node's peer port, use \
              its client port instead (7400 by default)"

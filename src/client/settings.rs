@@ -13,7 +13,7 @@ pub(super) struct CallTimeouts {
 
 /// Upper bound on all timeouts. Longer settings are clamped so that computing a deadline cannot
 /// overflow `Instant`.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub(super) const WAIT_MAX: Duration = Duration::from_hours(8760);
 
 /// The settings shared by all calls of a client.
 #[derive(Clone)]

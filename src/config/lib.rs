@@ -219,11 +219,11 @@ impl Config {
             drain_timeout: Duration::from_secs(10),
             override_max_minutes: 24 * 60,
             usage_report: Duration::from_secs(60),
-            erasure_period: Duration::from_secs(7 * 24 * 60 * 60),
-            report_retention: Duration::from_secs(90 * 24 * 60 * 60),
+            erasure_period: Duration::from_hours(168),
+            report_retention: Duration::from_hours(2160),
             report_max_bytes: 1 << 30,
             stamp_life: Duration::from_secs(limits::MAX_STAMP_SECONDS),
-            stamp_key_life: Duration::from_secs(30 * 24 * 60 * 60),
+            stamp_key_life: Duration::from_hours(720),
             accept_loss: None,
         }
     }

@@ -297,7 +297,7 @@ fn duration<'a>(
 ) -> SettingSpec<'a> {
     let unit = match unit(name) {
         "minutes" => Duration::from_secs(60),
-        "days" => Duration::from_secs(24 * 60 * 60),
+        "days" => Duration::from_hours(24),
         _ => Duration::from_millis(1),
     };
     let show = |value: &Duration| (value.as_millis() / unit.as_millis()).to_string();

@@ -264,7 +264,7 @@ fn every_setting_has_flag_with_documented_default() {
             .get_arguments()
             .find(|argument| argument.get_id().as_str() == key)
             .unwrap_or_else(|| panic!("no flag for {key}"));
-        let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+        let help = argument.get_help().map_or_default(ToString::to_string);
         if !key.ends_with("advertise") {
             assert!(help.contains("[default: "), "{key}: {help}");
         }

@@ -192,7 +192,7 @@ pub const VIOLATION_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between the snapshots and key rotations that complete an evidence erasure. The
 /// first erasure is processed immediately, and later erasures are batched until the interval has
 /// passed.
-pub const ERASURE_INTERVAL: Duration = Duration::from_secs(10 * 60);
+pub const ERASURE_INTERVAL: Duration = Duration::from_mins(10);
 /// Interval between key rotations for each stored evidence key, up to half the erasure period.
 pub const ERASURE_INTERVAL_PER_KEY_MS: u64 = 1_000;
 /// Timeout for a command that rewraps evidence keys, and the delay after a failed attempt.

@@ -144,7 +144,7 @@ impl DecisionIssuer {
         let tags = URL_SAFE_NO_PAD.decode(tags).ok()?;
         let is_tagged = |single: &SubjectToken| {
             let mac = self.mac(slice::from_ref(single));
-            let mut tags = tags.chunks_exact(TAG_BYTES);
+            let mut tags = tags.as_chunks::<TAG_BYTES>().0.iter();
             tags.any(|tag| verify_slices_are_equal(&mac[..TAG_BYTES], tag).is_ok())
         };
         primary(tokens).all(is_tagged).then_some(())

@@ -110,12 +110,13 @@ impl Evidence {
     /// Decrypts the bytes of [`SealedEvidence`].
     pub fn decrypt(sealed: &[u8], key: &DataKey) -> Result<Self, UnsealError> {
         let sealed = persisted::SealedEvidence::decode(sealed).map_err(|_| UnsealError)?;
-        if sealed.format != FORMAT || sealed.nonce.len() != 24 {
+        if sealed.format != FORMAT {
             return Err(UnsealError);
         }
+        let nonce = sealed.nonce.as_ref().try_into().map_err(|_| UnsealError)?;
         let content = payload(&sealed.ciphertext, CONTENT_CONTEXT);
         let plaintext = XChaCha20Poly1305::new((&**key).into())
-            .decrypt(sealed.nonce.as_ref().into(), content)
+            .decrypt(nonce, content)
             .map(Zeroizing::new)
             .map_err(|_| UnsealError)?;
         Self::decode(&plaintext).map_err(|_| UnsealError)
@@ -216,8 +217,9 @@ impl Sealer {
         let (key_nonce, nonce) = nonces.split_at(24);
         let failed = || Rejection::EvidenceInvalid { why: "encryption failed" };
         let key = self.wrap(data_key, key_nonce).map_err(|_| failed())?;
-        let ciphertext = XChaCha20Poly1305::new(data_key.into())
-            .encrypt(nonce.into(), payload(&plaintext, CONTENT_CONTEXT))
+        let ciphertext = XChaCha20Poly1305::new_from_slice(data_key)
+            .map_err(|_| failed())?
+            .encrypt(nonce.try_into().map_err(|_| failed())?, payload(&plaintext, CONTENT_CONTEXT))
             .map_err(|_| failed())?;
         let sealed = persisted::SealedEvidence {
             format: FORMAT,

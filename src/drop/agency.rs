@@ -33,7 +33,7 @@ const DEFAULT_RETRY_DELAY: Duration = Duration::from_secs(30);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum total time to upload or download one file.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
+const TRANSFER_TIMEOUT: Duration = Duration::from_hours(6);
 
 /// Maximum size in bytes of any response body other than a list archive.
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;

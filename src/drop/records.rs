@@ -53,7 +53,7 @@ impl<'a> ConsumerReader<'a> {
         records.separator =
             *b"|\t;,".iter().max_by_key(|separator| width(separator)).unwrap_or(&b',');
         let header = records.next().map_err(&read_error)?;
-        let names = header.map(|record| record.fields).unwrap_or_default();
+        let names = header.map_or_default(|record| record.fields);
         let columns = names.iter().enumerate();
         let columns = columns
             .filter_map(|(index, name)| Some((index, column_field(name, &options.columns)?)));

@@ -38,7 +38,7 @@ pub fn tables(data: &[u8]) {
                     number
                 }
                 Ok(Some(Line::Rejected(RejectedRow { line, reason, .. }))) => {
-                    assert!(!reason.is_empty());
+                    assert_ne!(reason, "");
                     line
                 }
                 Ok(Some(Line::Remark(number, _))) => number,
@@ -61,7 +61,7 @@ fn scrub(data: &[u8]) {
     let mut rest = data;
     while let Ok(Some(row)) = reader.next() {
         if let (ScrubRow::Person(person), None) = (row, reader.extension()) {
-            assert!(!person.identifiers.is_empty());
+            assert_ne!(person.identifiers, []);
             let raw = person.raw.bytes;
             let offset = rest.windows(raw.len()).position(|window| window == raw);
             assert!(

@@ -15,7 +15,7 @@ use super::{
 };
 
 /// Candidate field separators.
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [u8; 4] = *b",;\t|";
 
 /// Number of leading records to search for the header row. Some exports put title lines above it.
 const HEADER_SEARCH_RECORDS: usize = 20;

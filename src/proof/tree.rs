@@ -280,7 +280,7 @@ mod tests {
             }
             assert_eq!(next, range.end);
         }
-        assert!(parts(&(5..5)).is_empty());
+        assert_eq!(parts(&(5..5)), []);
         let tile = Part { level: 0, first: 256, count: 128 }.tile(300);
         assert_eq!((tile.number, tile.width), (1, 44));
     }

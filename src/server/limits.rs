@@ -16,8 +16,7 @@ pub const CONFIG_ERROR_CHARS: usize = 1_000;
 
 /// Lower and upper bounds on the refresh interval for an issuer's keys, regardless of its cache
 /// headers.
-pub const ISSUER_KEYS_TTL: (Duration, Duration) =
-    (Duration::from_secs(5 * 60), Duration::from_secs(60 * 60));
+pub const ISSUER_KEYS_TTL: (Duration, Duration) = (Duration::from_mins(5), Duration::from_hours(1));
 
 // Cluster membership
 

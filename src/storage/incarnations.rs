@@ -83,7 +83,7 @@ impl IncarnationTable {
 
     /// Durably saves the table.
     pub fn save(&self, files: &dyn Files) -> io::Result<()> {
-        let body = postcard::to_stdvec(self).map_err(io::Error::other)?;
+        let body = postcard::to_vec(self).map_err(io::Error::other)?;
         ENVELOPE.save(files, INCARNATIONS_FILE, &body)
     }
 

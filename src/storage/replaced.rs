@@ -38,7 +38,7 @@ impl ReplacedEntries {
 
     fn write(&self, path: &Path, entries: &[LogEntry]) -> io::Result<()> {
         let rows = entries.iter().map(|entry| (entry.term, entry.index, &entry.payload[..]));
-        let body = postcard::to_stdvec(&rows.collect::<Vec<_>>()).map_err(io::Error::other)?;
+        let body = postcard::to_vec(&rows.collect::<Vec<_>>()).map_err(io::Error::other)?;
         self.0.write_durably(path, &ENVELOPE.wrap(&body))
     }
 
@@ -110,12 +110,12 @@ mod tests {
     fn entries_load_in_log_order_until_cleared() {
         let files = MemoryFiles::new();
         let store = ReplacedEntries::new(Arc::new(files.clone()));
-        assert!(store.load().unwrap().is_empty());
+        assert_eq!(store.load().unwrap(), []);
         store.save(&[entry(100)]).unwrap();
         store.save(&[entry(9), entry(10)]).unwrap();
         files.crash();
         assert_eq!(store.load().unwrap(), [entry(9), entry(10), entry(100)]);
         store.clear().unwrap();
-        assert!(store.load().unwrap().is_empty());
+        assert_eq!(store.load().unwrap(), []);
     }
 }

@@ -49,7 +49,7 @@ impl SecretsFile {
         &self,
         files: &dyn Files,
     ) -> Result<Vec<Zeroizing<[u8; N]>>, OpenError> {
-        let body = self.envelope.load(files, self.name)?.map(Zeroizing::new).unwrap_or_default();
+        let body = self.envelope.load(files, self.name)?.map_or_default(Zeroizing::new);
         let (secrets, rest) = body.as_chunks::<N>();
         if !rest.is_empty() {
             return Err(OpenError::damaged(

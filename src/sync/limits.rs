@@ -72,7 +72,7 @@ pub const PROVIDER_READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// Number of attempts after which a read fails, or a batch of writes is split up.
 pub const PROVIDER_ATTEMPTS: u32 = 5;
 /// Maximum time to wait because of one rate limit response.
-pub const MAX_PROVIDER_PAUSE: Duration = Duration::from_secs(900);
+pub const MAX_PROVIDER_PAUSE: Duration = Duration::from_mins(15);
 /// Time allowed for each request between reading a provider's records and replacing them. If they
 /// take longer, the records are read again.
 pub const READ_ALLOWANCE: Duration = Duration::from_millis(1_500);

@@ -41,7 +41,7 @@ async fn opt_out_denies_until_opt_in() {
     let node = Node::start().await;
     let client = builder(&node).build().unwrap();
     let check = || client.check(check_request(ADA, "sale"));
-    assert!(!check().await.unwrap().answer().decision_id.is_empty());
+    assert_ne!(check().await.unwrap().answer().decision_id, "");
 
     let out = client.opt_out(opt_out(ADA, "sale")).await.unwrap();
     assert!(out.changed);
@@ -151,7 +151,7 @@ async fn floor_settings_token_and_link_calls_reach_server() {
     assert!(response.changed && !response.event_id.is_empty());
     let rejection = client.set_schema_floor(floor(1, false)).await.unwrap_err();
     assert_eq!(rejection.reason(), "WIDENS_ALLOW");
-    assert!(client.services().await.unwrap().services.is_empty());
+    assert_eq!(client.services().await.unwrap().services, []);
 
     let gpc_purposes = ["advertising.targeted", "analytics", "sale", "sharing"].map(str::to_owned);
     let request = ConfigureNamespaceRequest {

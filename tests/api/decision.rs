@@ -1,6 +1,6 @@
 //! `Check` and `BatchCheck`.
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use refrain::{
     node::{
         api::decision_id::{DecisionKey, DecisionScope},

@@ -74,7 +74,7 @@ async fn watch_shows_only_granted_purposes() {
 
     let events = watched(&node, 4).await;
     let summary = |event: &Event| {
-        assert!(event.opted_in_purposes.is_empty());
+        assert_eq!(event.opted_in_purposes, [""; 0]);
         let before = event.tokens[0].previous_revision;
         (event.revision, before, event.kind(), event.purposes.join(" "))
     };

@@ -219,8 +219,8 @@ async fn probe_reports_are_evaluated_but_not_recorded() {
     probe_batch.namespace = "refrain-probe".to_owned();
     let response = report(&node, probe_batch).await.expect("judged");
     assert_eq!(kinds(&response), [(0, ViolationKind::NoCheck)]);
-    assert!(violation_events(&node).await.is_empty());
-    assert!(scores(&node).await.is_empty());
+    assert_eq!(violation_events(&node).await, []);
+    assert_eq!(scores(&node).await, []);
 }
 
 #[tokio::test]

@@ -93,7 +93,7 @@ async fn stamp_contains_decision_and_is_issued_on_request() {
     let node = Node::start().await;
     let before = revision(&node).await;
     assert_eq!(node.check(ADA, NEWS).await.stamp, "");
-    assert!(list(&node).await.keys.is_empty());
+    assert_eq!(list(&node).await.keys, []);
     assert_eq!(
         revision(&node).await,
         before,

@@ -198,7 +198,7 @@ pub fn assert_opted_out<T: std::fmt::Debug>(
     assert_outcome(&status, code, reason, "opt_outs_taken");
     let info = status.get_details_error_info().expect("info");
     assert_eq!(info.metadata["opted_out"], purposes);
-    assert!(!info.metadata["event_id"].is_empty());
+    assert_ne!(info.metadata["event_id"], "");
 }
 
 #[track_caller]
@@ -210,7 +210,7 @@ fn assert_outcome(status: &Status, code: Code, reason: &str, expected: &str) {
     let outcome = info.metadata.get("outcome").map(String::as_str);
     assert_eq!(outcome, Some(expected), "{status:?}");
     assert!(info.metadata.contains_key("what_to_do"));
-    assert!(!status.message().is_empty());
+    assert_ne!(status.message(), "");
 }
 
 /// Returns the default anomaly thresholds.

@@ -118,7 +118,7 @@ async fn override_needs_two_principals_but_one_revokes() {
     revoked.await.expect("revoking needs no second approver");
     let denied = check().await;
     assert_eq!(denied.decision(), Decision::Deny);
-    assert!(!denied.stamp.is_empty());
+    assert_ne!(denied.stamp, "");
 
     // An export that is filtered by service includes every event for an override that applies to
     // the service, from proposal to revocation. This holds even if the export starts after the
@@ -252,7 +252,7 @@ async fn overrides_are_disabled_with_one_eligible_principal() {
     assert_rejected(rejected, off, "OVERRIDES_OFF");
     let mut client = overrides(&node);
     let list = client.list_overrides(with_token("alone", ListOverridesRequest {}));
-    assert!(list.await.expect("list").into_inner().overrides.is_empty());
+    assert_eq!(list.await.expect("list").into_inner().overrides, []);
 }
 
 #[tokio::test]

@@ -126,7 +126,7 @@ async fn partial_failure_reports_applied_opt_outs() {
     let rejection = error_status(Code::NotFound, "PURPOSE_UNKNOWN", "not_applied");
     node.fail([Fault::Reject(rejection)]);
     let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
-    assert!(error.opted_out().is_empty());
+    assert_eq!(error.opted_out(), [""; 0]);
 }
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn verify_stamp_requires_fresh_valid_decision() {
     node.model().stamp_keys.clear();
     let denied = client.verify_stamp(stamp(1)).await.unwrap_err();
     assert_eq!(denied.error().unwrap().reason(), "STAMP_INVALID");
-    assert!(client.stamp_keys().await.unwrap().keys.is_empty());
+    assert_eq!(client.stamp_keys().await.unwrap().keys, []);
 }
 
 #[tokio::test]

@@ -172,7 +172,7 @@ async fn client_honors_retry_delay() {
     assert_eq!(one.calls() + two.calls(), 3);
 
     // The call fails immediately if the retry delay exceeds its deadline.
-    let hour = Duration::from_secs(60 * 60);
+    let hour = Duration::from_hours(1);
     let node = Fake::start();
     node.fail([retry_after(hour)]);
     let error = node.client().opt_out(opt_out(ADDRESS, PURPOSE)).await;
@@ -211,7 +211,7 @@ async fn attempts_are_limited() {
 #[tokio::test]
 async fn last_attempt_is_not_followed_by_backoff() {
     let node = Fake::start();
-    let hour = Duration::from_secs(60 * 60);
+    let hour = Duration::from_hours(1);
     node.fail([retry_after(hour)]);
     // If the client honored the retry delay, the test would take an hour.
     let client =
@@ -298,7 +298,7 @@ async fn connect_patience_ends_call_early() {
     node.kill();
     // Without `connect_patience`, the call would retry until the 24-hour deadline.
     let client = Fake::client_builder(&[&node])
-        .deadline(Duration::from_secs(24 * 60 * 60))
+        .deadline(Duration::from_hours(24))
         .attempts_max(u32::MAX)
         .connect_patience(Duration::from_millis(50))
         .build()

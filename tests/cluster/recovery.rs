@@ -102,6 +102,6 @@ async fn single_node_keeps_writes_after_kill() {
     }
     node.restart().await;
     node.until_ready().await;
-    assert!(not_denied(&node, &subjects).await.is_empty());
+    assert_eq!(not_denied(&node, &subjects).await, [""; 0]);
     assert!(node.is_running());
 }

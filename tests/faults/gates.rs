@@ -7,7 +7,7 @@ use std::sync::{
 };
 use std::time::{Duration, Instant};
 
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use refrain::client::Client;
 use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
 use rustix::process::{Signal, kill_process};

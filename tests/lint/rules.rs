@@ -156,9 +156,10 @@ mod tests {
         let reads = "fn f() { std::time::SystemTime::now(); }";
         assert_eq!(check_tokens(&file("src/feed.rs", reads)).len(), 1);
         assert_eq!(check_tokens(&file("src/feed.rs", "let t = chrono::Utc::now();")).len(), 1);
-        assert!(check_tokens(&file("src/base/clock.rs", reads)).is_empty());
-        assert!(
-            check_tokens(&file("src/feed.rs", "// SystemTime::now()\nInstant::now()")).is_empty()
+        assert_eq!(check_tokens(&file("src/base/clock.rs", reads)), [""; 0]);
+        assert_eq!(
+            check_tokens(&file("src/feed.rs", "// SystemTime::now()\nInstant::now()")),
+            [""; 0]
         );
     }
 
@@ -176,7 +177,7 @@ mod tests {
     #[test]
     fn manager_type_name_is_reported() {
         assert_eq!(check_tokens(&file("src/feed.rs", "struct FeedManager;")).len(), 1);
-        assert!(check_tokens(&file("src/feed.rs", "struct Manage;")).is_empty());
+        assert_eq!(check_tokens(&file("src/feed.rs", "struct Manage;")), [""; 0]);
     }
 
     #[test]

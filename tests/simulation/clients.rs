@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::join;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use test_support::{
     invariants::history::{Call, CallTiming, Change, Node, Outcome, Tick},
     workload::{

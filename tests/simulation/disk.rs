@@ -8,7 +8,7 @@ use std::sync::{
 };
 use std::{io, time::Duration};
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use refrain::node::storage::log::MemoryLog;
 use refrain::node::storage::memory::{CrashOutcome, MemoryFiles, Operation};
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rand::{
-    Rng as _,
+    RngExt as _,
     rngs::StdRng,
     seq::{IndexedRandom as _, SliceRandom as _},
 };

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use refrain::proto::v1::{
     CheckRequest, Decision, Identifier, SetOptInRequest, SetOptOutRequest,
     decision_service_client::DecisionServiceClient, identifier::Form,

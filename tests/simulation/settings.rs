@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use refrain::proto::v1::{
     self, Decision, Identifier, NamespaceSettings, batch_check_item, check_stream_response,
     decision_service_client::DecisionServiceClient, identifier::Form,

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use refrain::proto::v1::{MembershipAct, watch_response::Item};
 use test_support::{
     invariants::history::{Filter, Journal, Node, Revision, WatchItem},

@@ -10,7 +10,7 @@ runs:
       with:
         init-shell: none
     # Clippy's lints change with each release.
-    - run: rustup default 1.95.0 && rustup component add clippy rustfmt
+    - run: rustup default 1.100.1 && rustup component add clippy rustfmt
       shell: bash
     # .ci/run needs root to install packages and to inject disk and network faults.
     - run: |

@@ -76,10 +76,10 @@ impl Api {
         Ok(StatusResponse {
             pending_erasures,
             erasures_due_at: due_at.map(responses::timestamp),
-            cluster_id: status.cluster_id.map(hex::encode).unwrap_or_default(),
+            cluster_id: status.cluster_id.map_or_default(hex::encode),
             answered_by: node(status.answered_by),
             unreadable_evidence: status.unreadable_evidence,
-            leader_id: status.leader.map(node).unwrap_or_default(),
+            leader_id: status.leader.map_or_default(node),
             term: status.term,
             members: status.members.into_iter().map(member).collect(),
             alarms: status.alarms,

@@ -126,7 +126,7 @@ fn add_gauges(page: &mut MetricsPage, stats: &NodeStats) {
 }
 
 fn add_labeled(page: &mut MetricsPage, stats: &NodeStats) {
-    let cluster = stats.cluster_id.map(hex::encode).unwrap_or_default();
+    let cluster = stats.cluster_id.map_or_default(hex::encode);
     let labels = vec![
         ("node", NodeId(stats.node_id).to_string()),
         ("version", env!("CARGO_PKG_VERSION").to_owned()),

@@ -129,7 +129,7 @@ impl Lookup<'_> {
 fn convert(period: &Period) -> OptOutPeriod {
     let (kind, event_id) = match period.kind {
         PeriodKind::OptedOut(event) => {
-            (OptOutPeriodKind::OptedOut, event.map(|id| id.to_string()).unwrap_or_default())
+            (OptOutPeriodKind::OptedOut, event.map_or_default(|id| id.to_string()))
         }
         PeriodKind::Undated => (OptOutPeriodKind::Undated, String::new()),
         PeriodKind::Erased => (OptOutPeriodKind::Erased, String::new()),

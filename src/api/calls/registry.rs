@@ -292,7 +292,7 @@ impl Api {
         self.read(&call, requirement(permission), |state, _| {
             let country = state.namespace_settings(&namespace)?.phone_country;
             Ok(v1::GetPhoneCountryResponse {
-                phone_country: country.map(|code| code.to_string()).unwrap_or_default(),
+                phone_country: country.map_or_default(|code| code.to_string()),
             })
         })
         .await

@@ -85,7 +85,7 @@ impl Api {
             results,
             warnings: review.warnings(),
             revision,
-            cluster_id: state.cluster_id().map(hex::encode).unwrap_or_default(),
+            cluster_id: state.cluster_id().map_or_default(hex::encode),
             parent_namespace: parent.map_or_else(String::new, |(_, name)| name.to_string()),
         })
     }

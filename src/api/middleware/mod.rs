@@ -392,7 +392,7 @@ mod tests {
     use http_body_util::BodyExt as _;
     use tonic::Code;
     use tonic_types::StatusExt as _;
-    use tower::{ServiceExt as _, service_fn};
+    use tower::service_fn;
 
     use super::*;
 

@@ -37,9 +37,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BUCKET_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval at which `--follow` backs up the state. The older the saved state, the longer a restore
 /// takes.
-const STATE_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+const STATE_INTERVAL: Duration = Duration::from_hours(24);
 /// Interval at which `--follow` checks for missing objects and retries a failed state backup.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Location of a backup and the recipients that it is encrypted to.
 pub struct Destination {
@@ -174,7 +174,7 @@ impl<'a> BackupWriter<'a> {
             archive: Archive::new(location, recipients, index),
             base: existing.as_ref().and_then(|existing| existing.base.clone()),
             needs_base: false,
-            erased: existing.as_ref().map(|existing| existing.journal.erased).unwrap_or_default(),
+            erased: existing.as_ref().map_or_default(|existing| existing.journal.erased),
             existing,
             attempted: None,
             journal,

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use refrain_base::ignore_poison;
 use refrain_client::{Allowed, Client, Denied, Error, identifier};
 use refrain_proto::v1::{CheckRequest, Identifier, SetOptOutRequest};

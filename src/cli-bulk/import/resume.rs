@@ -183,7 +183,7 @@ impl StepRecord {
     pub fn new(step: &ImportStep, sha256: Option<[u8; 32]>, tally: Tally) -> Self {
         Self {
             next_row: step.next_row,
-            sha256: sha256.map(hex::encode).unwrap_or_default(),
+            sha256: sha256.map_or_default(hex::encode),
             changed: step.changed,
             unchanged: step.unchanged,
             refused: rejected_rows(step).map(|row| (row.line, row.reason, row.message)).collect(),

@@ -29,7 +29,7 @@ pub fn text(report: &Report, paint: Paint) -> String {
     blocks.push(paint.text(Dim, format_args!("This audit cannot see:\n- {limitations}")));
     let tone = if report.result == Verdict::Pass { Good } else { Bad };
     let label = paint.text(tone, report.result.label().to_uppercase());
-    let device = report.method.device.map(|device| format!(" ({device})")).unwrap_or_default();
+    let device = report.method.device.map_or_default(|device| format!(" ({device})"));
     blocks.push(format!("{label}  {}{device}: {}", report.site, report.summary));
     blocks.join("\n\n")
 }

@@ -20,7 +20,7 @@ use refrain_net::tls::certificate::check_issued;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 const CA_CERT_FILE: &str = "ca.pem";
 const CA_KEY_FILE: &str = "ca.key";
 /// The CA is long-lived because replacing it means updating every client that trusts it.

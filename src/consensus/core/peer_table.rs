@@ -88,6 +88,6 @@ mod tests {
         assert_eq!(table.reachability(), [(2, true)]);
         assert_eq!(table.drift(3, &own).len(), 1);
         table.update([]);
-        assert!(table.drift(3, &own).is_empty());
+        assert_eq!(table.drift(3, &own), []);
     }
 }

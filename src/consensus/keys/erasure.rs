@@ -351,7 +351,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn costly_runs_are_batched_within_the_erasure_period() {
-        let day = Duration::from_secs(86_400);
+        let day = Duration::from_hours(24);
         let mut throttle =
             Throttle { delay: batch_delay(10_000_000, 2 * 86_400_000), ..Throttle::default() };
         assert!(throttle.due_for(true, 1, |_| false));

@@ -182,7 +182,7 @@ impl LossDetector {
 
     /// Compares a peer's record of our incarnation and applied index with local state.
     fn check_own_record(&self, record: &peer::Heard) -> Result<(), Unavailable> {
-        let incarnation = record.start.map(from_wire).unwrap_or_default();
+        let incarnation = record.start.map_or_default(from_wire);
         let mut state = self.state();
         if !state.incarnations.knows(incarnation) {
             state.incarnations.adopt(incarnation);

@@ -76,7 +76,7 @@ impl ReplacedStore {
         })?;
         let subtract = |count: u64| Some(count.saturating_sub(dropped));
         // The closure never declines the update.
-        let _ = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+        let _ = self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
         Ok(())
     }
 

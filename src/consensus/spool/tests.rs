@@ -73,7 +73,7 @@ fn spooled_opt_outs_survive_crashes_until_settled() {
 fn empty_spool_creates_no_file() {
     let files = MemoryFiles::new();
     assert_spooled(&files, &[]);
-    assert!(files.paths().is_empty());
+    assert_eq!(files.paths().len(), 0);
 }
 
 #[test]

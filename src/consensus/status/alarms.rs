@@ -340,6 +340,6 @@ mod tests {
         assert_eq!(alarms.len(), 2, "{alarms:?}");
         assert!(alarms[0].contains("0000000000000002 is 10 s ahead"), "{alarms:?}");
         assert!(alarms[1].contains("0000000000000003 is 20 s behind"), "{alarms:?}");
-        assert!(clock_skew(&[&node(5, 0)]).is_empty());
+        assert_eq!(clock_skew(&[&node(5, 0)]), [""; 0]);
     }
 }

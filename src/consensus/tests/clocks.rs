@@ -233,7 +233,7 @@ async fn clock_rollback_across_restart_does_not_extend_override() {
     override_for_an_hour(&node).await;
     // Advance the latest timestamp in the log by 50 minutes, then restart the node with its clock
     // reset to the original time.
-    node.clock.set_ahead(Duration::from_secs(3_000));
+    node.clock.set_ahead(Duration::from_mins(50));
     node.write(2).await.unwrap();
     assert_eq!(reason(&node).await, Reason::Overridden);
     let node = node.crash_and_restart(64 << 20).await;

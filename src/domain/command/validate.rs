@@ -100,7 +100,7 @@ impl Create {
 impl SetPreference {
     fn validate(&self) -> Result<(), Rejection> {
         check_tokens(&self.tokens)?;
-        let purposes: SmallVec<[PurposeName; 2]> =
+        let purposes: SmallVec<PurposeName, 2> =
             self.denied.iter().chain(&self.opt_in).cloned().collect();
         check_purposes(&purposes)?;
         let consents = !self.opt_in.is_empty() || self.awaits_confirmation();

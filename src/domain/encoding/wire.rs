@@ -199,6 +199,7 @@ impl Writer<'_> {
             self.0.resize(end + extra, 0);
             self.0.copy_within(start..end, start + extra);
         }
-        encode_varint(length, &mut &mut self.0[start - 1..]);
+        let mut prefix = &mut self.0[start - 1..];
+        encode_varint(length, &mut prefix);
     }
 }

@@ -83,7 +83,7 @@ mod tests {
             ["AbC", "a3f1c2d4-567890abcdef1234567890ab-0", "G3F1C2D4567890ABCDEF1234567890AB"]
         {
             assert_eq!(normalize(other), other);
-            assert!(alternates(other, other).is_empty());
+            assert_eq!(alternates(other, other), [""; 0]);
         }
     }
 }

@@ -116,7 +116,7 @@ impl PartHasher {
             .optional_part(&declared.map(|name| name + ",").collect::<String>())
             .optional_part(&aliases.map(|alias| alias + ";").collect::<String>())
             .optional_part(&family.map(|purpose| purpose + " ").collect::<String>())
-            .optional_part(&devices_inherit.map(|on| format!("devices={on}")).unwrap_or_default())
+            .optional_part(&devices_inherit.map_or_default(|on| format!("devices={on}")))
     }
 
     /// Adds the ID and kind of a proposed change.

@@ -115,7 +115,7 @@ fn is_filler_address(address: &str) -> bool {
 
 /// Returns whether a number that cannot exist ends in nine equal or consecutive digits.
 fn is_filler_number(number: &str) -> bool {
-    let digits: SmallVec<[u8; 16]> = number.bytes().filter(u8::is_ascii_digit).collect();
+    let digits: SmallVec<u8, 16> = number.bytes().filter(u8::is_ascii_digit).collect();
     let tail = &digits[digits.len().saturating_sub(9)..];
     let is_pattern =
         tail.iter().all(|digit| *digit == tail[0]) || matches!(tail, b"123456789" | b"234567890");
@@ -174,7 +174,7 @@ impl Tokenizer<'_> {
             };
             std::iter::repeat_n(kind, group.len())
         });
-        let kinds: SmallVec<[_; 16]> = kinds.collect();
+        let kinds: SmallVec<_, 16> = kinds.collect();
         let (has_real, mut kinds) = (kinds.contains(&None), kinds.into_iter());
         tokens.retain_mut(|subject| {
             let kind = kinds.next().flatten();

@@ -47,7 +47,7 @@ impl Tokenizer<'_> {
             return Vec::new();
         }
         let subject = identifiers.iter().take(limits::MAX_IDENTIFIERS).map(Into::into);
-        let (subject, mut mistakes): (SmallVec<[_; 4]>, _) = (subject.collect(), Vec::new());
+        let (subject, mut mistakes): (SmallVec<_, 4>, _) = (subject.collect(), Vec::new());
         for identifier in &subject {
             self.review_one(*identifier, access, &subject, &mut mistakes);
         }

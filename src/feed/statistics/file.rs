@@ -4,7 +4,7 @@
 //! it is damaged or belongs to another journal. Change its format number whenever the encoding or a
 //! counting rule changes.
 
-use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, fmt, io, sync::Arc};
 
 use refrain_domain::{
     Change, Channel, EventId, ListName, Millis, Namespace, Principal, PurposeName, RequestId,
@@ -162,7 +162,7 @@ fn store_day(day: &Day) -> StoredDay {
 
 impl Index {
     /// Encodes the index. `leaf_hash` is the hash of the last counted event.
-    pub fn encode(&self, leaf_hash: Hash) -> postcard::Result<Vec<u8>> {
+    pub fn encode(&self, leaf_hash: Hash) -> io::Result<Vec<u8>> {
         let overrides = self.overrides.iter().map(|(id, entry)| StoredOverride {
             id: id.0.as_u128(),
             scope: store_scope(&entry.scope),
@@ -182,7 +182,9 @@ impl Index {
             skipped: self.skipped.iter().copied().collect(),
             time_resets: self.time_resets.clone(),
         };
-        postcard::to_extend(&stored, Vec::with_capacity(self.mentions.0.len() * MAX_VARINT_BYTES))
+        let mut bytes = Vec::with_capacity(self.mentions.0.len() * MAX_VARINT_BYTES);
+        postcard::to_extend(&stored, &mut bytes).map_err(io::Error::other)?;
+        Ok(bytes)
     }
 
     pub fn decode(bytes: &[u8]) -> Option<(Self, Hash)> {

@@ -212,7 +212,7 @@ fn tally(event: &Event) -> Option<Tally> {
 }
 
 pub fn text(value: Option<&impl ToString>) -> String {
-    value.map(ToString::to_string).unwrap_or_default()
+    value.map_or_default(ToString::to_string)
 }
 
 pub fn texts(values: &[impl ToString]) -> Vec<String> {

@@ -15,7 +15,7 @@ mod summary;
 mod tests;
 mod trace;
 
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
 use refrain_base::{clock::DAY_MS, off_thread};
 use refrain_domain::{
@@ -80,8 +80,7 @@ impl Feed {
                 }
                 let encoded = index.encode(leaf_hash(journal, index.revision)?.unwrap_or_default());
                 drop(shared);
-                let body = encoded.map_err(io::Error::other);
-                if let Err(error) = body.and_then(|body| file::ENVELOPE.save(&*files, file::FILE, &body)) {
+                if let Err(error) = encoded.and_then(|body| file::ENVELOPE.save(&*files, file::FILE, &body)) {
                     tracing::warn!(%error, "cannot save the statistics; a restart will recount them");
                 }
                 Ok(())

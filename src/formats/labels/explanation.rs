@@ -28,7 +28,7 @@ pub fn identifier_noun(kind: &str) -> String {
 }
 
 fn date(time: Option<&Timestamp>) -> String {
-    time.map(|time| date_only(time).unwrap_or_else(|| utc_minute(time))).unwrap_or_default()
+    time.map_or_default(|time| date_only(time).unwrap_or_else(|| utc_minute(time)))
 }
 
 fn last_stated(statement: &Statement) -> Option<(i64, i32)> {
@@ -129,7 +129,7 @@ impl ExplainedCheck<'_> {
         let who = self.identifier(explanation.identifier);
         let denied = format!("so {purpose} is denied for {who}");
         let expiry = explanation.statement.as_ref().and_then(|one| one.valid_until);
-        let at = |word| expiry.map(|at| format!(" {word} {}", date(Some(&at)))).unwrap_or_default();
+        let at = |word| expiry.map_or_default(|at| format!(" {word} {}", date(Some(&at))));
         let kind = explanation.statement.as_ref().map(Statement::kind);
         let index = explanation.identifier.and_then(|index| usize::try_from(index).ok());
         let is_number = index.and_then(|index| self.types.get(index)) == Some(&"phone");

@@ -21,7 +21,7 @@ pub fn size(bytes: u64) -> String {
 
 /// Formats a timestamp as RFC 3339, or returns an empty string for `None`.
 pub fn rfc3339(time: Option<&Timestamp>) -> String {
-    time.map(ToString::to_string).unwrap_or_default()
+    time.map_or_default(ToString::to_string)
 }
 
 /// Formats a timestamp with minute precision: `2026-03-12 09:41 UTC`.

@@ -17,7 +17,7 @@ pub fn event_id(id: Option<EventId>) -> String {
 
 /// Formats `value`, or returns an empty string for `None`.
 fn text(value: Option<&impl ToString>) -> String {
-    value.map(ToString::to_string).unwrap_or_default()
+    value.map_or_default(ToString::to_string)
 }
 
 fn texts(values: &[impl ToString]) -> Vec<String> {
@@ -42,7 +42,7 @@ pub fn event(event: Event) -> v1::Event {
         signal: event.signal.into(),
         principal: event.principal.to_string(),
         received_at: Some(timestamp(event.received_at)),
-        evidence_sha256: event.evidence_sha256.map(Vec::from).unwrap_or_default(),
+        evidence_sha256: event.evidence_sha256.map_or_default(Vec::from),
         change_id: event_id(event.change_id),
         proposed_by: text(event.proposed_by.as_ref()),
         service: event.service.to_string(),

@@ -101,7 +101,7 @@ impl LogColumns {
             time: text(self.time).to_owned(),
             group: text(self.group).to_owned(),
             is_skipped: failed.is_some(),
-            kind: kind.map(|at| [&self.names[at], "=", text(kind)].concat()).unwrap_or_default(),
+            kind: kind.map_or_default(|at| [&self.names[at], "=", text(kind)].concat()),
         };
         // An unquoted separator can shift the recipient into any column.
         if fields.len() <= self.names.len() {

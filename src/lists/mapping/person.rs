@@ -92,7 +92,7 @@ pub fn candidate_columns(
         indexes.filter(|index| is_candidate(&survey.columns[*index])).collect();
     let is_for_calls = kind == "email" && !scope::may_need(kind, &mapping.purposes);
     let is_third_party = |index: &usize| {
-        let words = names.get(*index).map(|name| name_words(name)).unwrap_or_default();
+        let words = names.get(*index).map_or_default(|name| name_words(name));
         // A dialer records the agent as its user.
         let is_agent = is_for_calls && matches!(&*words.concat(), "login" | "operator" | "user");
         is_agent || words.iter().any(|word| is_in(THIRD_PARTY, word))

@@ -122,7 +122,7 @@ impl Export {
     pub(super) fn is_status(&self, name: &str) -> bool {
         let column =
             position(self.header(), name).map(|at| &self.table.resolved.survey.columns[at]);
-        let values = column.map(ColumnSurvey::values).unwrap_or_default();
+        let values = column.map_or_default(ColumnSurvey::values);
         Condition::by_name(name).is_some()
             || roles::classify(name).0 == Role::Event
             || values.iter().any(|value| is_refusal(value.0))

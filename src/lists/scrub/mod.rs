@@ -190,7 +190,7 @@ impl ScrubReader {
 
     /// Removes and returns the cells that a log has in the last row.
     pub(crate) fn take_log_cells(&mut self) -> LogCells {
-        self.log.as_mut().map(|log| std::mem::take(&mut log.cells)).unwrap_or_default()
+        self.log.as_mut().map_or_default(|log| std::mem::take(&mut log.cells))
     }
 
     /// Returns the column from which the last row of a log had its time.

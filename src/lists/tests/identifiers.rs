@@ -98,7 +98,7 @@ fn placeholders_never_link_people() {
         assert_eq!(scrubbed(&text, &Mapping::default()), [["a@example.com", doubtful]]);
     }
     let national = "email,phone\na@example.com,020 7000 0000\n";
-    assert!(scrubbed(national, &Mapping::default()).is_empty());
+    assert_eq!(scrubbed(national, &Mapping::default()), [[""; 0]; 0]);
 }
 
 #[test]

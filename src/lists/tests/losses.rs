@@ -116,7 +116,7 @@ fn duplicate_json_key_is_rejected() {
     ] {
         assert!(error(text, &options(&[EMAIL])).contains("duplicate key"));
     }
-    assert!(scrubbed(object, &Mapping::default()).is_empty());
+    assert_eq!(scrubbed(object, &Mapping::default()), [[""; 0]; 0]);
     let repeated = object.replace("b@", "a@");
     assert_eq!(initials(repeated, &options(&[EMAIL])), "a");
 }

@@ -55,7 +55,7 @@ fn late_json_field_is_reported_once() {
 #[test]
 fn checked_id_column_is_not_reported() {
     let text = list("id", &["account:7", "b@example.com", ""]);
-    assert!(suggested_flags(&text, "").is_empty());
+    assert_eq!(suggested_flags(&text, ""), [""; 0]);
 }
 
 #[test]

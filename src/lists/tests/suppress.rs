@@ -1,6 +1,6 @@
 //! Tests for the suppression files of a scrub.
 
-use md5::{Digest as _, Md5};
+use md5::Md5;
 use sha2::Sha256;
 
 use super::*;

@@ -263,7 +263,7 @@ impl Traffic {
         if self.cookie_writes.len() < MAX_REQUESTS && name.len() <= 4096 {
             let cookie = Cookie {
                 name: name.to_owned(),
-                domain: url.map(host).unwrap_or_default().to_owned(),
+                domain: url.map_or_default(host).to_owned(),
                 is_new: true,
                 source,
             };
@@ -280,7 +280,7 @@ impl Traffic {
                 name: text(&cookie["name"]).to_owned(),
                 domain: text(&cookie["domain"]).trim_matches('.').to_owned(),
                 is_new: written.is_some() || !before.contains(cookie),
-                source: written.map(|(_, cookie)| cookie.source.clone()).unwrap_or_default(),
+                source: written.map_or_default(|(_, cookie)| cookie.source.clone()),
             }
         });
         let written = self.cookie_writes.values().map(|(_, cookie)| cookie);

@@ -42,7 +42,7 @@ pub fn collect(
     for run in runs {
         let scenario = Some(run.scenario);
         let control = runs.iter().find(|other| Some(other.scenario) == run.scenario.control());
-        let outcomes = [Outcomes::of(run), control.map(Outcomes::of).unwrap_or_default()];
+        let outcomes = [Outcomes::of(run), control.map_or_default(Outcomes::of)];
         for visit in &run.visits {
             for message in visit_problems(plan, inventory, visit, control, &outcomes) {
                 problems.add(scenario, Some(page_label(plan, visit)), message);

@@ -11,10 +11,8 @@ impl Finding {
     /// Describes the finding in one sentence for a reader without technical knowledge.
     pub fn sentence(&self) -> String {
         let (name, visitor) = (self.subject.name(), self.scenario.visitor());
-        let mode = self
-            .restricted_mode
-            .map(|mode| format!(" in restricted mode ({mode})"))
-            .unwrap_or_default();
+        let mode =
+            self.restricted_mode.map_or_default(|mode| format!(" in restricted mode ({mode})"));
         match (self.kind, &self.subject, self.vendor) {
             (FindingKind::Unclassified, ..) => {
                 format!("The site contacts {name}, and its purpose has not been recorded.")

@@ -63,7 +63,7 @@ fn open_removes_leftover_temp_files() {
     }
     let dir = DataDir::open(root.path()).unwrap();
     assert_eq!(fs::read_dir(&temp_dir).unwrap().count(), 0);
-    assert!(dir.list(Path::new("snapshots")).unwrap().is_empty());
+    assert_eq!(dir.list(Path::new("snapshots")).unwrap(), [""; 0]);
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn append_extends_existing_file() {
 #[test]
 fn list_returns_sorted_files_without_subdirectories() {
     for_each_backend(|files| {
-        assert!(files.list(Path::new("a")).unwrap().is_empty());
+        assert_eq!(files.list(Path::new("a")).unwrap(), [""; 0]);
         for name in ["a/2", "a/10", "a/1", "a/b/3"] {
             files.write(Path::new(name), b"x").unwrap();
         }

@@ -104,8 +104,8 @@ fn assert_matches_reference(journal: &Journal, disk: &MemoryFiles, size: Revisio
     assert_eq!(journal.size(), size);
     assert_eq!(journal.frontier(), reference.frontier());
     assert_eq!(journal.earliest(), 1);
-    assert!(journal.missing_bundles(1).is_empty());
-    assert!(read_all(journal) == read_all(&reference));
+    assert_eq!(journal.missing_bundles(1), [0u64; 0]);
+    assert_eq!(read_all(journal), read_all(&reference));
     for path in reference_disk.paths() {
         if path == std::path::Path::new(super::path::COMPLETION_FILE) {
             continue;

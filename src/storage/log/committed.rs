@@ -50,7 +50,7 @@ impl CommittedFile {
         let mut slot = Vec::new();
         file.read_to_end(&mut slot)?;
         let found = Mark::decode(&slot).ok().flatten();
-        let mark = found.map(|(_, mark)| mark).unwrap_or_default();
+        let mark = found.map_or_default(|(_, mark)| mark);
         let state = Mutex::new(State { committed: mark.committed, ..State::default() });
         Ok((Self { file, state }, mark))
     }

@@ -107,7 +107,7 @@ impl Ring {
     /// Returns whether the data directory contains a ring to which a frame has been written.
     pub fn was_written(dir: &Path) -> io::Result<bool> {
         let bytes = if_present(fs::read(dir.join(RING_FILE)))?.unwrap_or_default();
-        let sectors = bytes.chunks_exact(SECTOR).enumerate();
+        let sectors = bytes.as_chunks::<SECTOR>().0.iter().enumerate();
         let mut sectors = sectors.filter_map(|(index, bytes)| parse(bytes, index));
         Ok(sectors.any(|sector| sector.frame >= FIRST_POSITION))
     }

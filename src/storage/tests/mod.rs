@@ -28,7 +28,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use disk::{CrashDisk, CrashState};
 use node::recover;

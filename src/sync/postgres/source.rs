@@ -110,7 +110,7 @@ impl Source {
             let mut poller = None;
             loop {
                 let people = source.poll(&mut poller).await;
-                let keys = people.as_ref().map(|people| people.concat()).unwrap_or_default();
+                let keys = people.as_ref().map_or_default(|people| people.concat());
                 source.status.set("poll_column", people.map(drop));
                 if !keys.is_empty() {
                     yield Ok(keys);

@@ -59,7 +59,7 @@ impl Mailchimp {
     }
 
     fn unsubscribed<'a>(&'a self, api: &'a Api, since: Option<u64>) -> Listing<'a, Event> {
-        let since = since.map(rfc3339).unwrap_or_default();
+        let since = since.map_or_default(rfc3339);
         let since = since.replace('Z', "+00:00");
         api.pages(async move |offset| {
             let filter = [("status", "unsubscribed"), ("unsubscribed_since", &*since)];

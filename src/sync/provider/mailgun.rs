@@ -47,7 +47,7 @@ impl Mailgun {
             return Ok(Vec::new());
         }
         let request = api.get(&["v3", &self.domain, "unsubscribes", address], &[]);
-        Ok(api.find(request).await?.as_ref().map(tags).unwrap_or_default())
+        Ok(api.find(request).await?.as_ref().map_or_default(tags))
     }
 
     /// Returns the scopes that the recipient of an `unsubscribed` event has left.

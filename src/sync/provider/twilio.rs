@@ -127,7 +127,7 @@ impl Twilio {
         filter: (&'a str, &'a str),
         poll: Poll,
     ) -> Listing<'a, Event> {
-        let since = poll.since().map(rfc3339).unwrap_or_default();
+        let since = poll.since().map_or_default(rfc3339);
         api.pages(async move |link: Option<String>| {
             let path = ["2010-04-01", "Accounts", &self.account_sid, "Messages.json"];
             let request = match link {

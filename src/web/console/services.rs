@@ -161,7 +161,7 @@ fn count_violations(score: &ServiceScore) -> (u64, u64) {
 
 /// Returns a key that sorts the worst service first.
 pub fn rank(score: Option<&ServiceScore>) -> Reverse<(u64, u64)> {
-    Reverse(score.map(count_violations).unwrap_or_default())
+    Reverse(score.map_or_default(count_violations))
 }
 
 fn status(score: &ServiceScore) -> Markup {

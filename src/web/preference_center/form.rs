@@ -52,7 +52,7 @@ pub async fn visit(
     body: Body,
 ) -> Response {
     ctx.for_site = true;
-    let name = name.map(|Path(name)| name).unwrap_or_default();
+    let name = name.map_or_default(|Path(name)| name);
     let result = handle_form(&mut ctx, &name, body).await;
     ctx.response(result)
 }

@@ -171,7 +171,7 @@ async fn widening_change_requires_proposal_and_approval() {
 
     let withdraw = format!("changes withdraw {floor}");
     let withdrawn = run_json(&node, &withdraw).await;
-    assert!(!withdrawn["event_id"].as_str().unwrap().is_empty());
+    assert_ne!(withdrawn["event_id"].as_str().unwrap(), "");
     run_as(&node, "ada", &withdraw, 65).await;
     let text = run_text(&node, "changes list").await;
     assert_contains(&text, &["No changes are awaiting approval"]);

@@ -71,7 +71,7 @@ fn import_verifies_the_level_without_the_check_permission() {
     let (node, dir) = (outdated_node(), list());
     node.model().tokens_error = Some(tokens_denied());
     assert_rejected(&run_in(&dir, &node, IMPORT));
-    assert!(node.model().events.is_empty());
+    assert_eq!(node.model().events, []);
 
     node.model().outdated_level = None;
     let output = run_in(&dir, &node, IMPORT);

@@ -142,10 +142,7 @@ impl DecisionService for Api {
                     Ok(response) => batch_check_item::Result::Ok(response),
                     Err(status) => batch_check_item::Result::Error(ItemError {
                         code: status.code().into(),
-                        reason: status
-                            .get_details_error_info()
-                            .map(|info| info.reason)
-                            .unwrap_or_default(),
+                        reason: status.get_details_error_info().map_or_default(|info| info.reason),
                         message: status.message().to_owned(),
                         decision: Decision::Deny.into(),
                     }),

@@ -152,7 +152,7 @@ async fn until_converged(node: &LocalNode) -> u32 {
     })
     .await;
     assert_eq!(status.members.len(), 3);
-    assert!(!status.members[0].state_hash.is_empty());
+    assert_ne!(status.members[0].state_hash, "");
     status.feature_level
 }
 

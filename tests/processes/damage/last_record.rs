@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel as pair;
 
 use bytes::Bytes;
-use rand::Rng as _;
+use rand::RngExt as _;
 use refrain::node::storage::data_dir::DataDir;
 use refrain::node::storage::log::{Done, Log as _, LogEntry, LogOptions, SledLog};
 use refrain::proto::v1::{Decision, preference_service_client::PreferenceServiceClient};

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use loop_disk::{Cut, LoopDisk};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use test_support::{Node, TEST_TIMEOUT, binary, eventually, serve_args, skip, token_key};
 use traffic::{Acknowledged, Traffic, verify_acknowledged};
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use refrain::{
     node::storage::{files::Files as _, log::Log as _},
     proto::v1::{

@@ -227,7 +227,7 @@ fn first_lease_covers_writes_acknowledged_during_quorum_check() {
     with_gate(1_000, |control, gate| async move {
         let acknowledged = std::cell::RefCell::new(Vec::new());
         let writers = (0..8).map(async |writer| {
-            for number in 0.. {
+            for number in 0..u64::MAX {
                 let subject = format!("w{writer}-{number}");
                 opt_out(0, &subject).await;
                 acknowledged.borrow_mut().push(subject);
@@ -366,7 +366,7 @@ fn rolled_back_gate_receives_missed_changes_with_lease() {
         opt_out(0, "ada").await;
         let changes = renew(7, FEATURE_LEVEL, &old).await.changes.unwrap();
         let newer = changes.position.unwrap();
-        assert!(!changes.records.is_empty());
+        assert_ne!(changes.records, [0u8; 0]);
         assert_eq!(renew(7, FEATURE_LEVEL, &newer).await.lease_ms, 2_000);
         let again = renew(7, FEATURE_LEVEL, &old).await;
         assert_eq!(again.changes.unwrap().records, changes.records);

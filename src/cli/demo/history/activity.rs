@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::{future::try_join_all, stream};
 use prost_types::Timestamp;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use refrain_base::clock::{Clock, DAY_MS, Millis};
 use refrain_client::{Client, Error, TaggedRow, identifier};
 use refrain_proto::v1::{self, Channel, Identifier, Signal, pending_change::Change};

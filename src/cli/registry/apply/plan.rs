@@ -348,7 +348,7 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
     if deciding_type.as_deref() == Some("") {
         return Err("`deciding_type` cannot be empty; use \"none\", or remove the key".into());
     }
-    let mut kept = current.map(PurposeEntry::from).unwrap_or_default();
+    let mut kept = current.map_or_default(PurposeEntry::from);
     let description = description.clone().or(kept.description.take());
     let essential = essential.or(kept.essential) == Some(true);
     if essential {

@@ -25,7 +25,7 @@ pub trait Wire: Sized {
 }
 
 pub fn to_postcard(value: &impl Wire) -> io::Result<Vec<u8>> {
-    postcard::to_stdvec(&value.to_form()).map_err(invalid)
+    postcard::to_vec(&value.to_form()).map_err(invalid)
 }
 
 pub fn from_postcard<T: Wire>(bytes: &[u8]) -> io::Result<T> {

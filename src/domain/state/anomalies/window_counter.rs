@@ -62,7 +62,7 @@ struct Shard<K> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyCounts {
     /// Pairs of Unix time in seconds and the count in that second, oldest first.
-    pub seconds: SmallVec<[(u64, u64); 1]>,
+    pub seconds: SmallVec<(u64, u64), 1>,
     /// Unix time in seconds of the last counted occurrence.
     pub last: u64,
     /// End of the cooldown that starts when the threshold is reached. Occurrences before this time

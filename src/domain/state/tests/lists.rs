@@ -77,7 +77,7 @@ pub(super) fn undo(harness: &mut StateHarness, import_id: RequestId) {
         };
         harness.send(Body::CleanUpUndone(end)).unwrap();
     }
-    assert!(harness.state.undo_progress().is_empty());
+    assert_eq!(harness.state.undo_progress(), []);
 }
 
 fn allows(harness: &StateHarness, numbers: &[u8], purpose: &str) -> bool {
@@ -530,7 +530,7 @@ fn restore_keeps_subjects_listed_by_repeated_import() {
     let now = Millis(harness.now);
     let id = EventId::new(now, [5; 10]);
     harness.state.restore_as(restored_payload(), id, now).unwrap();
-    assert!(harness.state.undo_progress().is_empty());
+    assert_eq!(harness.state.undo_progress(), []);
     let change = UndoImport { namespace: Namespace::default_namespace(), import_id: right };
     let rejection = harness.state.import_to_undo(&change);
     assert_eq!(rejection.unwrap_err(), Rejection::ImportUnknown);

@@ -55,7 +55,7 @@ fn membership_change_emits_one_event() {
     }
     let gone = record_change(&mut harness, "olga", membership(1, REMOVED));
     assert_eq!(gone, Ok(true));
-    assert!(members(&harness.state).is_empty());
+    assert_eq!(members(&harness.state), []);
     // A removal event for a node that is not a member cannot be applied.
     let mut event = harness.events.last().unwrap().clone();
     event.revision += 1;

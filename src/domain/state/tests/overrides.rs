@@ -185,7 +185,7 @@ fn override_end_event_contains_usage_totals() {
     harness.now += 30 * MINUTE;
     // A node's final usage report arrives after the override has expired.
     harness.send(report(2, 2)).unwrap();
-    assert!(end_events(&harness).is_empty());
+    assert_eq!(end_events(&harness).len(), 0);
     harness.now += 3 * MINUTE;
     let opted_out = harness.opt_out(&[9], &["sale"]);
     let [ended] = end_events(&harness)[..] else {

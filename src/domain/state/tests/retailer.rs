@@ -3,7 +3,7 @@
 //! The retailer follows the integration guide: it links and checks a customer's account, address
 //! and number. Its unsubscribe link, newsletter form and text gateway know only one of them.
 
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 use super::family::Family;
 use crate::Change::{OptIn, OptOut};

@@ -37,12 +37,12 @@ fn scrub_for_calls_checks_every_number() {
     assert_eq!(scrubbed(mixed, &options(&[PHONE])).len(), 1);
     let blank = list("phone,Kontakt", &[",2025550143"]);
     assert!(scrub_question(&blank, &options(&[SMS])).unwrap().contains("`Kontakt`"));
-    assert!(
-        scrubbed(r#"{"email": "a@example.com", "Kontakt": "2025550143"}"#, &options(&[SMS]))
-            .is_empty()
+    assert_eq!(
+        scrubbed(r#"{"email": "a@example.com", "Kontakt": "2025550143"}"#, &options(&[SMS])),
+        [[""; 0]; 0]
     );
     let object = r#"{"email": "a@example.com", "desk_phone": "2025550101"}"#;
-    assert!(scrubbed(object, &options(&[SMS])).is_empty());
+    assert_eq!(scrubbed(object, &options(&[SMS])), [[""; 0]; 0]);
     assert_eq!(scrubbed(object, &options(&[EMAIL])).len(), 1);
 }
 
@@ -119,7 +119,7 @@ fn scrub_for_calls_reads_labeled_numbers_in_any_column() {
     }
     let others = "Phone,Fax,phone_id\n+12025550101,202-555-0199,1234567890123\n";
     assert_eq!(scrubbed(others, &options(&[PHONE])).len(), 1);
-    assert!(scrubbed("Phone,Home\n+12025550101,2025550102\n", &options(&[PHONE])).is_empty());
+    assert_eq!(scrubbed("Phone,Home\n+12025550101,2025550102\n", &options(&[PHONE])), [[""; 0]; 0]);
     assert_eq!(
         scrubbed("Phone,Seen\n+12025550101,2026-03-02 09:14\n", &options(&[PHONE])).len(),
         1

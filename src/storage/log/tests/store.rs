@@ -67,10 +67,10 @@ fn read_respects_byte_limit_after_first_entry() {
         assert_eq!(indexes(log, 3..20, 199), [3]);
         assert_eq!(indexes(log, 3..20, 200), [3, 4]);
         assert_eq!(indexes(log, 18..99, 1000), [18, 19]);
-        assert!(indexes(log, 5..5, 100).is_empty());
+        assert_eq!(indexes(log, 5..5, 100), [0u64; 0]);
         #[allow(clippy::reversed_empty_ranges)]
         {
-            assert!(indexes(log, 7..5, 100).is_empty());
+            assert_eq!(indexes(log, 7..5, 100), [0u64; 0]);
         }
     });
 }

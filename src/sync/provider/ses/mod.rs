@@ -114,7 +114,7 @@ impl Ses {
 
 /// Lists the complaints of a tenant, or of the account if `tenant` is empty.
 fn complaints<'a>(api: &'a Api, tenant: &'a str, poll: Poll) -> Listing<'a, Event> {
-    let since = poll.since().map(rfc3339).unwrap_or_default();
+    let since = poll.since().map_or_default(rfc3339);
     api.pages(async move |token: Option<String>| {
         let query = [
             ("Reason", "COMPLAINT"),

@@ -178,7 +178,7 @@ async fn lookup_result(
     let timeline = Timeline::page(visitor, person, entered.number("before")).await;
     let violations = timeline.as_ref().map_or(0, Timeline::violations);
     let has_reports = timeline.as_ref().is_ok_and(Timeline::has_reports);
-    let linked = timeline.as_ref().map(Timeline::linked).unwrap_or_default();
+    let linked = timeline.as_ref().map_or_default(Timeline::linked);
     let titles = Titles::new(visitor);
     let timeline =
         timeline.map(|timeline| timeline.render(visitor, person, &preferences, &titles, entered));

@@ -110,7 +110,7 @@ impl Timeline {
     }
 
     pub fn linked(&self) -> Vec<String> {
-        self.identifiers.as_ref().map(Identifiers::linked_labels).unwrap_or_default()
+        self.identifiers.as_ref().map_or_default(Identifiers::linked_labels)
     }
 
     fn reports(&self) -> impl Iterator<Item = &refrain_proto::v1::ReportedProcessing> {

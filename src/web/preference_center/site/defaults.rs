@@ -15,7 +15,7 @@ use super::{PageContext, json_response, region, rules::Rules};
 
 pub async fn serve(mut ctx: PageContext, name: Result<Path<String>, PathRejection>) -> Response {
     ctx.for_site = true;
-    let name = name.map(|Path(name)| name).unwrap_or_default();
+    let name = name.map_or_default(|Path(name)| name);
     match defaults(&ctx, &name) {
         Ok(json) => {
             let mut response = ctx.response(Ok(json_response(&json)));

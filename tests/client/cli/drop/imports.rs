@@ -96,7 +96,7 @@ fn cancellation_keeps_opt_out_shared_with_other_entry() {
     // Canceling an entry that was never imported has no effect.
     assert_success(&removed(402, "Email0000009", "eve@example.com"));
     // Two entries have the same email hash. The opt-out is revoked only after both are canceled.
-    assert!(broker.node.model().opt_in_lists.is_empty());
+    assert_eq!(broker.node.model().opt_in_lists, [""; 0]);
     assert_success(&removed(403, "Email0000002", "family@example.com"));
     assert_eq!(broker.node.model().opt_in_lists, ["drop-Email"]);
     assert!(!stdout(&broker.run("status")).contains("not imported"));

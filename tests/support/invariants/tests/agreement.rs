@@ -100,7 +100,7 @@ fn order_is_valid(history: &History, order: &[usize]) -> bool {
 
 fn searched(history: &History) -> bool {
     let searched = wing_gong_lowe::check(history, wing_gong_lowe::STEPS);
-    assert!(searched.gave_up.is_empty());
+    assert_eq!(searched.gave_up, [""; 0]);
     searched.violations.is_empty()
 }
 

@@ -97,7 +97,7 @@ fn exhausted_search_is_reported_as_unchecked() {
     builder.set(&out);
     builder.check(0, "ada/p", true, 1);
     let cut_short = wing_gong_lowe::check(&builder.0, 0);
-    assert!(cut_short.violations.is_empty());
+    assert_eq!(cut_short.violations, []);
     assert_eq!(cut_short.gave_up.len(), 1);
 }
 

@@ -30,7 +30,7 @@ pub struct Member {
 pub struct Ring {
     pub identifiers: Person,
     /// The same identifiers, as indexes of members.
-    pub members: SmallVec<[usize; 4]>,
+    pub members: SmallVec<usize, 4>,
 }
 
 /// A phone number that ends in the ten digits of another member.
@@ -67,7 +67,7 @@ impl Member {
 
     /// Returns the tokens under which a namespace stores the member's opt-outs. A child uses the
     /// shared token until it knows its own.
-    pub fn subjects(&self, state: &State, id: NamespaceId) -> SmallVec<[SubjectToken; 1]> {
+    pub fn subjects(&self, state: &State, id: NamespaceId) -> SmallVec<SubjectToken, 1> {
         let subject = |key: &Key| SubjectToken { token: key.token(), ..self.subject.clone() };
         let own = self.own.iter().filter(|key| key.namespace() == id).map(subject);
         let Some(shared) = self.shared else {
@@ -75,7 +75,7 @@ impl Member {
         };
         let parent = shared.namespace();
         let token = shared.token();
-        let mut all: SmallVec<_> = own.map(|own| own.with_parent(parent.0, token)).collect();
+        let mut all: SmallVec<_, _> = own.map(|own| own.with_parent(parent.0, token)).collect();
         // Watchers do not recognize a sibling's token.
         let is_siblings = |own: &SubjectToken| {
             self.own.iter().any(|key| key.namespace() != id && key.token() == own.token)
@@ -273,14 +273,14 @@ impl Graph {
         let mut next = self.searched;
         let mut walked = HashSet::with_capacity(USUAL_TOKENS);
         while next < self.members.len().min(limit) {
-            for key in self.members[next].keys().collect::<SmallVec<[Key; 2]>>() {
+            for key in self.members[next].keys().collect::<SmallVec<Key, 2>>() {
                 let id = key.namespace();
                 let token = key.token();
                 let partitions = state
                     .records
                     .linked_in(token)
                     .filter(|partition| state.is_within(*partition, id));
-                let mut starts: SmallVec<[Key; 2]> =
+                let mut starts: SmallVec<Key, 2> =
                     partitions.map(|partition| Key::new(partition, token)).collect();
                 starts.retain(|start| !walked.contains(start));
                 starts.sort_unstable();

@@ -3,7 +3,7 @@
 use hashbrown::HashSet;
 use refrain_proto::persisted::UsageSection;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::state::State;
 use crate::state::preferences::store::link_row::{LINK_BYTES, Link};
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The identifiers of one person.
-pub type Person = SmallVec<[Identifier; 2]>;
+pub type Person = SmallVec<Identifier, 2>;
 
 /// Returns an event's linkable identifiers, or `None` if there are fewer than two. Used to backfill
 /// links from events that were recorded before linking was enabled.
@@ -86,7 +86,7 @@ impl State {
             return self.records.person(one);
         }
         // `exhausted` contains the members of the rings that cannot add anything to `person`.
-        let mut person: Person = smallvec![one];
+        let mut person = Person::from([one]);
         let mut exhausted = HashSet::new();
         let mut visited = 0;
         while let Some(next) = person.get(visited).copied() {
@@ -146,7 +146,7 @@ impl State {
 impl Records {
     /// Returns all identifiers in the ring of `one`, starting with `one`.
     pub fn person(&self, one: Identifier) -> Person {
-        let mut person: Person = smallvec![one];
+        let mut person = Person::from([one]);
         let mut last = self.link(&one.key);
         while let Some(link) = last {
             let key = link.next(&one.key);

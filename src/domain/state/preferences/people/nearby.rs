@@ -36,13 +36,13 @@ impl State {
         &self,
         partition: NamespaceId,
         tokens: &[SubjectToken],
-    ) -> Option<SmallVec<[Token; limits::MAX_IDENTIFIERS]>> {
+    ) -> Option<SmallVec<Token, { limits::MAX_IDENTIFIERS }>> {
         if !self.supports(Feature::Inheritance)
             || self.is_in_family(self.namespaces.owner(partition))
         {
             return None;
         }
-        let mut all: SmallVec<_> = tokens.iter().map(|one| one.token).collect();
+        let mut all: SmallVec<_, _> = tokens.iter().map(|one| one.token).collect();
         let mut visited = 0;
         while let Some(&token) = all.get(visited) {
             visited += 1;

@@ -144,15 +144,11 @@ impl State {
 
     /// Groups the tokens by person and returns all linked identifiers of each person. Skips tokens
     /// whose identifier type cannot be linked.
-    pub fn persons(
-        &self,
-        namespace: NamespaceId,
-        tokens: &[SubjectToken],
-    ) -> SmallVec<[Person; 1]> {
+    pub fn persons(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> SmallVec<Person, 1> {
         if self.is_in_family(self.namespaces.owner(namespace)) {
             return self.persons_in_family(namespace, tokens);
         }
-        let mut persons: SmallVec<[Person; 1]> = SmallVec::new();
+        let mut persons: SmallVec<Person, 1> = SmallVec::new();
         let linked = tokens.iter();
         for one in linked.filter_map(|subject| self.identifier(namespace, subject)) {
             let known = persons.iter().flatten().any(|member| member.key == one.key);
@@ -167,7 +163,7 @@ impl State {
         &self,
         partition: NamespaceId,
         tokens: &[SubjectToken],
-    ) -> SmallVec<[Person; 1]> {
+    ) -> SmallVec<Person, 1> {
         let id = self.namespaces.owner(partition);
         let graph = Graph::new(self, id, tokens, &[]);
         let mut persons = SmallVec::new();

@@ -66,9 +66,9 @@ impl State {
     /// - Purposes that list one of the event's purposes in `also_denied_by`.
     /// - The ancestors of all of the above.
     /// - The descendants of the event's purposes, if the event is an opt-in or removes an opt-out.
-    fn affected_purposes(&self, event: &Event) -> SmallVec<[PurposeId; 8]> {
+    fn affected_purposes(&self, event: &Event) -> SmallVec<PurposeId, 8> {
         let registry = &*self.registry;
-        let ids = |names: &mut dyn Iterator<Item = &PurposeName>| -> SmallVec<[PurposeId; 8]> {
+        let ids = |names: &mut dyn Iterator<Item = &PurposeName>| -> SmallVec<PurposeId, 8> {
             names.filter_map(|name| registry.id(name)).collect()
         };
         let changes = event.iter_changes();

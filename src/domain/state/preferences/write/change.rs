@@ -155,7 +155,7 @@ impl Apply<'_> {
         if change.signal == Signal::Gpc && self.state.supports(Feature::StatedTimes) {
             change.expressed_at = self.state.first_signal_time(change, &affected);
         }
-        let reversed: SmallVec<[_; 1]> = affected
+        let reversed: SmallVec<_, 1> = affected
             .iter()
             .map(|subject| (subject.without_parent(), self.state.reverses(change, subject)))
             .collect();
@@ -226,10 +226,7 @@ impl State {
     /// Removes the purposes for which no record would change, and returns the tokens that the event
     /// lists. A direct statement lists all of its tokens, and any other change only those whose
     /// records change.
-    fn drop_unchanged<'a>(
-        &self,
-        change: &mut SubjectChange<'a>,
-    ) -> SmallVec<[&'a SubjectToken; 4]> {
+    fn drop_unchanged<'a>(&self, change: &mut SubjectChange<'a>) -> SmallVec<&'a SubjectToken, 4> {
         let tokens = change.tokens;
         let namespace = change.namespace_id;
         let records =

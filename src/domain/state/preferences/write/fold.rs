@@ -160,7 +160,7 @@ pub struct Update<'a> {
 
 impl<'a> Update<'a> {
     /// Returns an update for each purpose of an event.
-    pub fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<[Self; 2]>, Rejection> {
+    pub fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<Self, 2>, Rejection> {
         let is_silent = event.kind == EventKind::Released
             || event.kind == EventKind::Repeated && event.derivation.is_some();
         let silent = if is_silent { &event.purposes[..] } else { &[] };

@@ -167,7 +167,7 @@ impl NamespaceRow {
     }
 
     fn type_settings(&self) -> crate::TypeSettings {
-        self.types.as_deref().map(NamespaceTypes::settings).unwrap_or_default()
+        self.types.as_deref().map_or_default(NamespaceTypes::settings)
     }
 
     /// Returns whether an operator has changed a setting. A new namespace has `devices_inherit`.

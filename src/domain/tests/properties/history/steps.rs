@@ -1,7 +1,7 @@
 //! The steps of a history, and their generator.
 
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 /// The time between two steps, in milliseconds.
 pub const HOUR: u64 = 3_600_000;

@@ -125,7 +125,7 @@ impl Explainer<'_> {
                 self.query.tokens.iter().all(|one| one.identifier_type != **name)
             };
             explanation.missing_type =
-                deciding.filter(is_missing).map(ToString::to_string).unwrap_or_default();
+                deciding.filter(is_missing).map_or_default(ToString::to_string);
             explanation.outranked =
                 newest(self.statements.opt_ins(evaluation, finding, explanation.identifier));
         } else {
@@ -169,7 +169,7 @@ impl Explainer<'_> {
                 });
                 let visibility = (self.audience.visibility)(self.query.namespace, &purpose.name);
                 if region == self.query.region || visibility == Visibility::History {
-                    explanation.region = region.map(|one| one.to_string()).unwrap_or_default();
+                    explanation.region = region.map_or_default(|one| one.to_string());
                 }
                 match (region, denies) {
                     (Some(_), true) => Rule::RegionalDeny,

@@ -181,7 +181,7 @@ impl<'a> Statements<'a> {
         let holder = self.named(held.member).and_then(|one| one.position);
         let list = |of: &Held| {
             let list = state.namespaces.list_info(of.key.namespace());
-            list.map(|list| list.name.to_string()).unwrap_or_default()
+            list.map_or_default(|list| list.name.to_string())
         };
         let is_local = self.owner(held) == self.namespace;
         let repeated_at = Some(record.repeated_at()).filter(|at| *at > record.stated_at());
