@@ -37,6 +37,7 @@ pub struct GuardLayer<Req, Q, A> {
     denied: Arc<A>,
     hand_over: fn(&mut Req, Allowed),
     cookie_denies: fn(&Req, &str) -> bool,
+    has_signal: fn(&Req) -> bool,
     allow_anonymous: bool,
 }
 
@@ -64,6 +65,7 @@ impl<Req, Q, A> GuardLayer<Req, Q, A> {
             denied: Arc::new(denied),
             hand_over: |_, _| {},
             cookie_denies: |_, _| false,
+            has_signal: |_| false,
             allow_anonymous: false,
         }
     }
@@ -96,6 +98,7 @@ impl<Req, Q, A> GuardLayer<Req, Q, A> {
             make_check: self.make_check,
             denied: Arc::new(denied),
             hand_over: self.hand_over,
+            has_signal: self.has_signal,
             cookie_denies: self.cookie_denies,
             allow_anonymous: self.allow_anonymous,
         }
@@ -108,7 +111,8 @@ impl<B, C: Default, Q> GuardLayer<http::Request<B>, Q, fn(Denied) -> http::Respo
     /// The [`Allowed`] decision is inserted into the request's extensions. A denial produces an
     /// empty response with the code returned by [`status`]. An opt-out in the cookie of
     /// `refrain.js` also denies a nonessential purpose, with the reason
-    /// [`BROWSER_OPT_OUT`](reason::BROWSER_OPT_OUT).
+    /// [`BROWSER_OPT_OUT`](reason::BROWSER_OPT_OUT). The header `Sec-GPC: 1` sets
+    /// [`CheckRequest::gpc`].
     pub fn http(client: Client, make_check: Q) -> Self
     where
         Q: Fn(&http::Request<B>) -> Option<CheckRequest>,
@@ -123,9 +127,18 @@ impl<B, C: Default, Q> GuardLayer<http::Request<B>, Q, fn(Denied) -> http::Respo
                 request.extensions_mut().insert(allowed);
             },
             cookie_denies: |request, purpose| cookie_denies(request.headers(), purpose, true),
+            has_signal: |request| has_signal(request.headers()),
             ..Self::new(client, make_check, denied)
         }
     }
+}
+
+/// Returns whether a request has the Global Privacy Control header, `Sec-GPC: 1`.
+pub fn has_signal(headers: &http::HeaderMap) -> bool {
+    // Some proxies join repeated headers with commas.
+    let values = headers.get_all("sec-gpc").into_iter();
+    let mut items = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    items.any(|item| item.trim_ascii() == b"1")
 }
 
 /// Returns whether the cookie of `refrain.js` contains an opt-out of `purpose`.
@@ -181,7 +194,8 @@ where
         let clone = self.inner.clone();
         let mut ready = mem::replace(&mut self.inner, clone);
         let layer = self.layer.clone();
-        let check = (layer.make_check)(&request);
+        let check = (layer.make_check)(&request)
+            .map(|check| CheckRequest { gpc: check.gpc || (layer.has_signal)(&request), ..check });
         let has_opt_out =
             check.as_ref().is_some_and(|check| (layer.cookie_denies)(&request, &check.purpose));
         Box::pin(async move {
@@ -236,6 +250,7 @@ impl<Req, Q, A> Clone for GuardLayer<Req, Q, A> {
             make_check: Arc::clone(&self.make_check),
             denied: Arc::clone(&self.denied),
             hand_over: self.hand_over,
+            has_signal: self.has_signal,
             cookie_denies: self.cookie_denies,
             allow_anonymous: self.allow_anonymous,
         }

@@ -59,6 +59,7 @@ impl Api {
             min_revision: claimed.revision,
             want_stamp: false,
             region: convert::region(&request.region)?,
+            gpc: false,
         };
         let check = Check::new(params, tokens);
         // The stamp's claims have not been verified yet. Do not return the result of the check, or

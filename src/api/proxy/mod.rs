@@ -8,7 +8,7 @@ pub mod envoy;
 pub mod http;
 mod readings;
 mod request;
-mod signal;
+pub(crate) mod signal;
 mod subjects;
 
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use axum::http::{HeaderValue, StatusCode, header};
 use futures::future::join_all;
 use refrain_base::browser_cookie;
-use refrain_client::SeenWarnings;
+use refrain_client::{SeenWarnings, guard::has_signal};
 use refrain_config::proxies::{Rule, Source};
 use refrain_domain::{IdentifierRef, Placeholder, PurposeName, Registry};
 use refrain_formats::labels;
@@ -204,7 +204,7 @@ async fn authorize(
     ))?;
     let subjects = Subjects::of(rule, original)?;
     let is_identified = !(subjects.values.is_empty() && subjects.variants.is_empty());
-    let signal_sender = signal::is_sent(original.headers).then(|| subjects.values.clone());
+    let signal_sender = has_signal(original.headers).then(|| subjects.values.clone());
     let mut revision = 0;
     let approval = if is_identified {
         let allowed = check_subjects(decider, (name, rule), original, subjects).await?;

@@ -1,17 +1,9 @@
-//! Applies the `Sec-GPC` header to a proxied request, without recording it.
+//! Applies the `Sec-GPC` header to a request, without recording it.
 
-use axum::http::HeaderMap;
 use refrain_base::browser_cookie::{Choices, Entry};
 use refrain_domain::{PurposeName, Registry};
 
 use super::cookie;
-
-pub fn is_sent(headers: &HeaderMap) -> bool {
-    // Some proxies join repeated headers with commas.
-    let values = headers.get_all("sec-gpc").into_iter();
-    let mut items = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
-    items.any(|item| item.trim_ascii() == b"1")
-}
 
 /// Returns whether a signal for the purpose `covered` denies `purpose`. An opt-in prevails only if
 /// the cookie shows that the browser sent the signal earlier.

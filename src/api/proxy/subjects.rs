@@ -118,7 +118,7 @@ mod tests {
             }
             subjects.add(kind, &readings).unwrap();
             assert_eq!(subjects.values.len(), values.len());
-            assert!(subjects.variants.is_empty());
+            assert_eq!(subjects.variants, []);
         }
     }
 }

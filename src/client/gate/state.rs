@@ -250,8 +250,9 @@ impl Shared {
 
     /// Parses a request and computes its subject tokens.
     ///
-    /// Returns `None` if the request is invalid, asks for a stamp, or needs data that this gate
-    /// does not replicate. Such requests are sent to the cluster, which reports any error.
+    /// Returns `None` if the request is invalid, asks for a stamp, carries a signal, or needs data
+    /// that this gate does not replicate. Such requests are sent to the cluster, which reports any
+    /// error.
     pub fn resolve(&self, request: &CheckRequest) -> Option<ResolvedCheck> {
         // Destructured, so that a gate cannot ignore a new field.
         let CheckRequest {
@@ -263,10 +264,11 @@ impl Shared {
             service,
             want_stamp,
             region,
+            gpc,
         } = request;
         let own_version = self.client.0.settings.schema_version;
         self.with_lease(|replica, _| {
-            let naming = self.naming(replica, namespace).filter(|_| !want_stamp)?;
+            let naming = self.naming(replica, namespace).filter(|_| !want_stamp && !gpc)?;
             let service =
                 if service.is_empty() { self.service.clone() } else { service.parse().ok()? };
             Some(ResolvedCheck {

@@ -95,12 +95,14 @@ impl Decided {
         self.items.extend(subjects.map(|subject| {
             let (range, warnings) = subject?;
             let (params, tokens) = (&params, &self.tokens[range.clone()]);
+            let check = Check::new(params, tokens);
             let verdict = match &plan {
                 Some(plan) => plan.decide(tokens),
                 None => state
-                    .plan_check(&Check::new(params, tokens).query(at))
+                    .plan_check(&check.query(at))
                     .and_then(|new| plan.insert(new).decide(tokens)),
-            };
+            }
+            .and_then(|verdict| check.honor_signal(state, verdict));
             Ok(Item { run: self.runs.len(), tokens: range, warnings, verdict })
         }));
         self.runs.push(params);

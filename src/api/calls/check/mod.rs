@@ -10,8 +10,8 @@ use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    Access, DecisionQuery, Millis, Namespace, PurposeName, Region, Rejection, Revision,
-    ServiceName, State, SubjectToken, Verdict, wire::Writer,
+    Access, Decision, DecisionQuery, Millis, Namespace, PurposeName, Reason, Region, Rejection,
+    Revision, ServiceName, State, SubjectToken, Verdict, wire::Writer,
 };
 use refrain_proto::{
     RawCodec,
@@ -28,6 +28,7 @@ use crate::{
     Api, Call,
     convert::{self, RawIdentifiers},
     limits,
+    proxy::signal,
     status::{Failure, Input},
 };
 
@@ -53,6 +54,8 @@ pub struct CheckParams {
     /// Whether the response should include a signed stamp.
     pub want_stamp: bool,
     pub region: Option<Region>,
+    /// Whether the person's browser sent a Global Privacy Control signal with the request.
+    pub gpc: bool,
 }
 
 /// A parsed check request, with identifiers converted to subject tokens.
@@ -77,6 +80,7 @@ impl CheckParams {
             min_revision: fields.min_revision,
             want_stamp: fields.want_stamp,
             region: convert::region(fields.region)?,
+            gpc: fields.gpc,
         })
     }
 
@@ -93,7 +97,30 @@ impl<'a> Check<'a> {
 
     /// Evaluates this check with [`State::decide`].
     pub fn decide(self, state: &State, at: Millis) -> Result<Verdict, Rejection> {
-        state.decide(&self.query(at))
+        self.honor_signal(state, state.decide(&self.query(at))?)
+    }
+
+    /// Turns an ALLOW into a DENY if the request has a signal that is not on record yet.
+    fn honor_signal(self, state: &State, verdict: Verdict) -> Result<Verdict, Rejection> {
+        let CheckParams { namespace, purpose, gpc, .. } = self.params;
+        if !gpc || verdict.decision == Decision::Deny {
+            return Ok(verdict);
+        }
+        let covered = state.unrecorded_signal_purposes(namespace, self.tokens, verdict.revision)?;
+        let denies = |name: &PurposeName| {
+            signal::denies(name.as_str(), &[], purpose.as_str(), state.registry())
+        };
+        if !covered.iter().any(denies) {
+            return Ok(verdict);
+        }
+        Ok(Verdict {
+            decision: Decision::Deny,
+            reason: Reason::OptedOut,
+            event_id: None,
+            override_id: None,
+            holds_until: None,
+            ..verdict
+        })
     }
 
     fn query(self, at: Millis) -> DecisionQuery<'a> {

@@ -23,6 +23,7 @@ pub struct CheckFields<'a> {
     pub service: &'a str,
     pub want_stamp: bool,
     pub region: &'a str,
+    pub gpc: bool,
 }
 
 /// Compares two fields, most of which are empty. On AVX-512, `memcmp` takes a slow path for the
@@ -33,14 +34,22 @@ fn same(one: &str, other: &str) -> bool {
 
 impl PartialEq for CheckFields<'_> {
     fn eq(&self, other: &Self) -> bool {
-        let Self { namespace, purpose, schema_version, min_revision, service, want_stamp, region } =
-            *self;
+        let Self {
+            namespace,
+            purpose,
+            schema_version,
+            min_revision,
+            service,
+            want_stamp,
+            region,
+            gpc,
+        } = *self;
         same(namespace, other.namespace)
             && same(purpose, other.purpose)
             && same(service, other.service)
             && same(region, other.region)
-            && (schema_version, min_revision, want_stamp)
-                == (other.schema_version, other.min_revision, other.want_stamp)
+            && (schema_version, min_revision, want_stamp, gpc)
+                == (other.schema_version, other.min_revision, other.want_stamp, other.gpc)
     }
 }
 
@@ -56,6 +65,7 @@ impl<'a> From<&'a CheckRequest> for CheckFields<'a> {
             service,
             want_stamp,
             region,
+            gpc,
         } = request;
         Self {
             namespace,
@@ -65,6 +75,7 @@ impl<'a> From<&'a CheckRequest> for CheckFields<'a> {
             service,
             want_stamp: *want_stamp,
             region,
+            gpc: *gpc,
         }
     }
 }
@@ -131,6 +142,7 @@ impl<'a> BatchRef<'a> {
                 6 => fields.service = text(value, previous.service)?,
                 7 => fields.want_stamp = value.number::<u64>()? != 0,
                 8 => fields.region = value.text()?,
+                9 => fields.gpc = value.number::<u64>()? != 0,
                 _ => return None,
             }
             Some(())
@@ -198,7 +210,7 @@ mod tests {
         let identifier = (".{0,2}", option::of(form));
         let identifier = identifier.prop_map(|(r#type, form)| Identifier { r#type, form });
         let texts = [".{0,2}"; 4];
-        (texts, vec(identifier, 0..3), any::<(u32, u64, bool)>()).prop_map(
+        (texts, vec(identifier, 0..3), any::<(u32, u64, bool, bool)>()).prop_map(
             |([namespace, purpose, service, region], identifiers, numbers)| CheckRequest {
                 namespace,
                 identifiers,
@@ -208,6 +220,7 @@ mod tests {
                 service,
                 want_stamp: numbers.2,
                 region,
+                gpc: numbers.3,
             },
         )
     }
