@@ -11,6 +11,10 @@ COPY refrain /refrain
 ENV REFRAIN_DATA=/data
 VOLUME /data
 
+# An empty /data can mean a lost volume, so the node waits instead of forming a cluster.
+ENV REFRAIN_JOIN=true
+ENV REFRAIN_SEPARATE_KEYS=true
+
 # Numeric IDs, because the image has no /etc/passwd.
 USER 65532:65532
 

@@ -42,7 +42,7 @@ x-settings: &settings
   REFRAIN_INSECURE: "true"
   REFRAIN_JOIN: "true"
   REFRAIN_TOKEN_KEY_FILE: /run/secrets/token_key
-  # From .env. Without them, the nodes use the token key.
+  # From .env. `init` requires both. An existing cluster without them uses its token key.
   REFRAIN_PEER_KEY_FILE:
   REFRAIN_LINK_KEY_FILE:
   REFRAIN_REFLECTION: "true"
@@ -79,8 +79,8 @@ services:
     volumes: ["node3-data:/data"]
     ports: ["127.0.0.1:${NODE3_PORT:-7430}:7400"]
 
-  # Initializes the cluster. Runs only on request, not on every `up`: if node1 loses its volume, it
-  # must rejoin the existing cluster instead of starting a new, empty one.
+  # Initializes the cluster. Runs only on request, not on every `up`, so that lost volumes never
+  # become a new, empty cluster. If node1 is empty, it fails unless node2 and node3 are empty too.
   init:
     image: ${NODE_IMAGE:-refrain:local}
     profiles: [init]

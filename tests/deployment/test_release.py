@@ -3,8 +3,10 @@
 import json
 import os
 import re
+import shutil
 import stat
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -13,6 +15,7 @@ from cyclonedx.validation.json import JsonStrictValidator
 from harness import attempt, run, running, wait_until
 
 ALL_OPTIONS = Path(__file__).with_name("all-options.yaml")
+ADA = ["--email", "ada@example.com", "--purpose", "sale"]
 
 
 def artifact(pattern):
@@ -35,11 +38,42 @@ def test_checksums_cover_every_file():
     assert len(verified) == len(list(directory.iterdir())) - 1 == 9
 
 
+def dpkg(root, *args):
+    (root / "var/lib/dpkg/updates").mkdir(parents=True, exist_ok=True)
+    run("dpkg", f"--root={root}", f"--log={root}/dpkg.log", "--force-script-chrootless", *args)
+
+
+@contextmanager
+def service(root):
+    """Runs the unit's commands in a new root and network namespace, because systemd is not available.
+
+    Yields a function that runs the CLI there.
+    """
+    units = root / "lib/systemd/system/refrain.service", *root.glob("etc/systemd/system/refrain.service.d/*")
+    unit = "".join(file.read_text() for file in units).replace("%d", "/etc/refrain").replace("\\\n", " ")
+
+    def values(key):
+        return re.findall(f"^{key}=[-+]?(.*)", unit, re.MULTILINE)
+
+    (root / "run").mkdir(exist_ok=True)
+    # The root has no shell, so this command runs outside it.
+    run("sh", "-c", re.sub("/(etc|run|var)/", rf"{root}\g<0>", *values("ExecStartPre")))
+    variables = values("Environment") + Path(f"{root}{values('EnvironmentFile')[0]}").read_text().split()
+    command = [*variables, "chroot", root, *values("ExecStart")[0].split(), "--ready-file=/run/ready.json"]
+    (root / "run/ready.json").unlink(missing_ok=True)
+    with running("unshare", "--net", "sh", "-c", 'ip link set lo up && exec env "$@"', "-", *command) as node:
+        wait_until(lambda: (root / "run/ready.json").exists() or node.poll() is not None)
+        assert node.poll() is None
+        cli = ["nsenter", f"--target={node.pid}", "--net", "chroot", root, "/usr/bin/refrain"]
+        yield lambda *args, timeout="60s": attempt(*cli, *args, "--timeout", timeout)
+
+
+def assert_waits(cli):
+    assert cli("check", *ADA, timeout="5s").returncode not in (0, 3)
+
+
 def test_debian_package_serves_checks_and_keeps_its_key(root):
-    """Runs the unit's command in a new root and network namespace, because systemd is not available."""
-    (root / "var/lib/dpkg/updates").mkdir(parents=True)
-    dpkg = ["dpkg", f"--root={root}", f"--log={root}/dpkg.log", "--force-script-chrootless"]
-    run(*dpkg, "--install", artifact("*.deb"))
+    dpkg(root, "--install", artifact("*.deb"))
     for path in (
         "man/man1/refrain-check.1.gz",
         "bash-completion/completions/refrain",
@@ -51,23 +85,48 @@ def test_debian_package_serves_checks_and_keeps_its_key(root):
     assert key.stat().st_mode & 0o077 == 0
     assert len({path.read_text() for path in key.parent.glob("*.key")}) == 3
 
-    files = ["lib/systemd/system/refrain.service", "etc/systemd/system/refrain.service.d/10-keys.conf"]
-    unit = "".join((root / file).read_text() for file in files).replace("%d", "/etc/refrain")
-    command = [*re.findall("^Environment=(.*)", unit, re.MULTILINE), "chroot", root]
-    command += re.search("^ExecStart=(.*)", unit, re.MULTILINE)[1].split()
-    with running("unshare", "--net", "sh", "-c", 'ip link set lo up && exec env "$@"', "-", *command) as node:
-        # The node creates this directory only after it has entered its namespace.
-        wait_until(lambda: (root / "var/lib/refrain").exists() or node.poll() is not None)
-        cli = ["nsenter", f"--target={node.pid}", "--net", "chroot", root, "/usr/bin/refrain"]
-        ada = ["--email", "ada@example.com", "--purpose", "sale", "--timeout", "60s"]
-        assert run(*cli, "check", *ada).startswith("ALLOW")
-        run(*cli, "opt-out", *ada)
-        assert attempt(*cli, "check", *ada).returncode == 3
+    with service(root) as cli:
+        assert cli("check", *ADA).stdout.startswith("ALLOW")
+        assert cli("opt-out", *ADA).returncode == 0
+    dpkg(root, "--install", artifact("*.deb"))
+    with service(root) as cli:
+        assert cli("check", *ADA).returncode == 3
 
-    run(*dpkg, "--install", artifact("*.deb"))
-    run(*dpkg, "--purge", "refrain")
+    dpkg(root, "--purge", "refrain")
     assert key.read_text() == generated
     assert not (root / "usr/bin/refrain").exists()
+
+
+def test_debian_package_waits_after_a_lost_volume(root):
+    dpkg(root, "--install", artifact("*.deb"))
+    with service(root) as cli:
+        assert cli("opt-out", *ADA).returncode == 0
+    shutil.rmtree(root / "var/lib/refrain")
+    dpkg(root, "--purge", "refrain")
+    dpkg(root, "--install", artifact("*.deb"))
+    with service(root) as cli:
+        assert_waits(cli)
+        assert cli("cluster", "init").returncode == 0
+        assert cli("check", *ADA).returncode == 0
+
+
+def test_debian_package_waits_with_a_replaced_token_key(root):
+    dpkg(root, "--install", artifact("*.deb"))
+    (root / "etc/refrain/token.key").write_text("5b" * 32)
+    with service(root) as cli:
+        assert_waits(cli)
+
+
+def test_debian_package_forms_no_cluster_with_only_a_token_key(root):
+    key = root / "etc/refrain/token.key"
+    key.parent.mkdir(parents=True)
+    key.touch(0o600)
+    key.write_text("5b" * 32)
+    dpkg(root, "--install", artifact("*.deb"))
+    with service(root) as cli:
+        assert_waits(cli)
+        result = cli("cluster", "init")
+        assert result.returncode != 0 and "peer" in result.stderr
 
 
 @pytest.mark.parametrize("scheme", ["nats", "amqp"])
@@ -88,6 +147,23 @@ def test_image_has_root_certificates():
     finally:
         run("docker", "rm", "--volumes", container)
     assert roots.count("BEGIN CERTIFICATE") > 50
+
+
+def test_image_waits_with_an_empty_volume_and_requires_separate_keys():
+    image = run("docker", "load", "--input", artifact("refrain-image-*")).split()[-1]
+    container = run(
+        "docker", "run", "--detach", "--network=none", f"--env=REFRAIN_TOKEN_KEY={'5b' * 32}", image
+    ).strip()
+
+    def cli(*args, timeout="60s"):
+        return attempt("docker", "exec", container, "/refrain", *args, "--timeout", timeout)
+
+    try:
+        result = cli("cluster", "init")
+        assert result.returncode != 0 and "peer" in result.stderr
+        assert_waits(cli)
+    finally:
+        run("docker", "rm", "--force", "--volumes", container)
 
 
 def test_renamed_wheel_installs_the_same_package(tmp_path):

@@ -87,15 +87,19 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Prepares a copy of the Compose file with its own token key and free ports.
+    /// Prepares a copy of the Compose file with its own keys and free ports.
     fn new(compose: Vec<&'static str>, image: Image) -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::copy(format!("{ROOT}/deploy/compose.yaml"), dir.path().join("compose.yaml"))
             .unwrap();
-        let key = dir.path().join("token.key");
-        std::fs::write(&key, "5b".repeat(32)).unwrap();
-        let mode = std::os::unix::fs::PermissionsExt::from_mode(0o640);
-        std::fs::set_permissions(&key, mode).unwrap();
+        for (name, byte) in [("token.key", "5b"), ("peer.key", "6c"), ("link.key", "7d")] {
+            let key = dir.path().join(name);
+            std::fs::write(&key, byte.repeat(32)).unwrap();
+            let mode = std::os::unix::fs::PermissionsExt::from_mode(0o640);
+            std::fs::set_permissions(&key, mode).unwrap();
+        }
+        let keys = "REFRAIN_PEER_KEY_FILE=peer.key\nREFRAIN_LINK_KEY_FILE=link.key\n";
+        std::fs::write(dir.path().join(".env"), keys).unwrap();
         // Keep all three listeners open at the same time so that their ports differ.
         let held = NODES.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
         let ports = held.map(|listener| listener.local_addr().unwrap().port());
@@ -211,6 +215,41 @@ async fn compose_cluster_denies_with_one_node_stopped() {
     for subject in [ada, bob] {
         assert_eq!(check(&cluster.address(stopped), subject).await.unwrap(), Decision::Deny);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full image"]
+async fn compose_forms_no_cluster_after_lost_volume_or_with_one_key() {
+    let Some(compose) = compose_command() else {
+        return skip("docker", "Docker with Compose is not available");
+    };
+    let cluster = Cluster::new(compose, Image::build());
+    let assert_init_fails = |reason: &str| {
+        let output = run(&mut cluster.compose(&["run", "--rm", "-T", "init"]));
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains(reason), "{error}");
+    };
+    let ada = "ada@example.com";
+    run_ok(&mut cluster.compose(&["up", "--detach"]));
+    run_ok(&mut cluster.compose(&["run", "--rm", "-T", "init"]));
+    let mut client = PreferenceServiceClient::new(channel(&cluster.address(0)).unwrap());
+    opt_out_through(&mut client, ada).await;
+
+    // Restart with only the token key, and with an empty volume for node1.
+    run_ok(&mut cluster.compose(&["down", "--timeout", "3"]));
+    std::fs::remove_file(cluster.dir.path().join(".env")).unwrap();
+    let volume = format!("{}_node1-data", cluster.project);
+    run_ok(Command::new("docker").args(["volume", "rm", &volume]));
+    run_ok(&mut cluster.compose(&["up", "--detach"]));
+    cluster.until_healthy(1).await;
+    assert_eq!(check(&cluster.address(1), ada).await.unwrap(), Decision::Deny);
+    assert_init_fails("already belongs to cluster");
+    assert!(cluster.status(0).await.unwrap().cluster_id.is_empty());
+
+    run_ok(&mut cluster.compose(&["down", "--volumes", "--timeout", "3"]));
+    run_ok(&mut cluster.compose(&["up", "--detach"]));
+    assert_init_fails("peer");
+    assert!(cluster.status(0).await.unwrap().cluster_id.is_empty());
 }
 
 /// Starts a cluster as the deployment guide describes, then replaces a node as the operations guide
