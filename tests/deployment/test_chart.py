@@ -44,6 +44,25 @@ def test_only_new_keys_include_a_link_key() -> None:
     assert "REFRAIN_LINK_KEY_FILE" not in str(pods("keys.existingSecret=own")["node"])
 
 
+@pytest.mark.parametrize("values", ["bootstrap=install", "bootstrap=install,keys.existingSecret=own"])
+def test_render_without_cluster_access_has_no_init_job(values: str) -> None:
+    assert render(f"{values},bringIn=-1", "Job") == []
+
+
+@pytest.mark.parametrize(
+    ("values", "name", "permissions"),
+    [
+        ("bringIn=-1", "jobs", {"cluster", "opt_out"}),
+        ("bringIn=0", "jobs", {"cluster", "opt_out", "backup", "import", "erase_person"}),
+        ("", "backup", {"backup", "evidence"}),
+    ],
+)
+def test_principal_has_only_the_required_permissions(values: str, name: str, permissions: set[str]) -> None:
+    (config,) = (one["data"] for one in render(values, "ConfigMap") if one["metadata"]["name"] == "refrain")
+    ((grant,),) = (one["grant"] for one in tomllib.loads(config["refrain.toml"])["principal"] if one["name"] == name)
+    assert set(grant["permissions"]) == permissions
+
+
 def test_changed_pages_restart_no_node() -> None:
     assert pods("pages.company.name=Other")["node"] == pods("")["node"]
 
@@ -93,6 +112,8 @@ def test_backup_can_have_its_own_service_account() -> None:
         (r"podLabels.app\.kubernetes\.io/instance=other", "selectors"),
         (r"podLabels.app\.kubernetes\.io/component=node", "selectors"),
         ("podLabels.team=true", "string"),
+        ("settings.allow_plaintext=true", "allow_plaintext"),
+        ("settings.separate_keys=false", "separate_keys"),
         ("serviceAccount.nmae=own", "nmae"),
         ("serviceAccount.create=false", "requires serviceAccount.create"),
         ("sync.serviceAccount.create=false", "requires sync.serviceAccount.create"),

@@ -10,7 +10,8 @@ image:
 replicas: 3
 
 # When to run the Job that forms the cluster and adds missing nodes: install, always or never. With
-# `install`, the Job does not run if the generated keys of an earlier installation exist.
+# `install`, it runs only in a `helm install` that generates the keys. With `always`, it runs in
+# every upgrade, and forms a new, empty cluster whenever all nodes are empty.
 bootstrap: install
 
 # The ordinal of a failed pod. Unless it is -1, a Job replays the opt-outs spooled on its volume.
@@ -18,8 +19,8 @@ bringIn: -1
 
 # By default, the chart generates each of the next three Secrets once and keeps it.
 keys:
-  # A Secret with token.key, peer.key and optionally link.key, each 64 hex digits. With link.key,
-  # also set settings.link_key_file: /etc/refrain/keys/link.key.
+  # A Secret with token.key, peer.key and link.key, each 64 hex digits. Also set
+  # settings.link_key_file: /etc/refrain/keys/link.key. An existing cluster may lack a link key.
   existingSecret: ""
 
 tls:

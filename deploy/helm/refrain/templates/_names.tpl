@@ -69,9 +69,17 @@ labels:
 *.{{ include "refrain.domain" . }},{{ $name }}.{{ .Release.Namespace }}.svc,{{ $name }}-public.{{ .Release.Namespace }}.svc,localhost
 {{- end }}
 
-{{/* Not empty if the Job that forms the cluster runs. Kept keys show that a cluster has existed. */}}
+{{/*
+Not empty if the Job that forms the cluster runs. Opt-outs may depend on any key that already exists,
+so by default it runs only with new keys. Without cluster access, as in `helm template`, even a list
+of Secrets is empty, and existing keys cannot be ruled out.
+*/}}
 {{- define "refrain.bootstraps" -}}
-{{- $hasKeys := lookup "v1" "Secret" .Release.Namespace (printf "%s-keys" (include "refrain.name" .)) -}}
-{{- $isFirst := and .Release.IsInstall (not $hasKeys) -}}
-{{- if or (eq .Values.bootstrap "always") (and (eq .Values.bootstrap "install") $isFirst) }}true{{ end -}}
+{{- if eq .Values.bootstrap "always" -}}
+true
+{{- else if and (eq .Values.bootstrap "install") .Release.IsInstall (not .Values.keys.existingSecret) -}}
+{{- $hasAccess := lookup "v1" "Secret" .Release.Namespace "" -}}
+{{- $hasKeys := lookup "v1" "Secret" .Release.Namespace (include "refrain.secretName" (list . "keys")) -}}
+{{- if and $hasAccess (not $hasKeys) }}true{{ end -}}
+{{- end -}}
 {{- end }}
