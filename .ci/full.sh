@@ -99,7 +99,8 @@ full_image() {
     step "static binary" deploy/build-image.sh --dev --no-image
     export TEST_STATIC_BIN=$target/static/debug/refrain
     step "compose cluster" ignored processes \
-        docker::compose_cluster_denies_with_one_node_stopped docker::compose_guides_work
+        docker::compose_cluster_denies_with_one_node_stopped docker::compose_guides_work \
+        docker::compose_forms_no_cluster_after_lost_volume_or_with_one_key
 }
 
 full_clients() {
@@ -153,8 +154,9 @@ full_kubernetes() {
     for tool in docker helm kubernetes; do require "$tool"; done
     export TEST_IMAGE=refrain:test REFRAIN_BIN=$target/static/debug/refrain
     step "chart values" deployment test_chart.py
+    step "Kustomize manifests" deployment test_kustomize.py
     step "image" deploy/build-image.sh --dev --tag "$TEST_IMAGE"
-    step "chart and overlay" deployment test_kubernetes.py
+    step "chart and Kustomize" deployment test_kubernetes.py
 }
 
 full_release() {

@@ -1,8 +1,7 @@
-# Recovers the opt-outs from the volume of a node that can no longer start. Replace the 1 in both
-# occurrences of `refrain-1` below with that node's ordinal, and apply this Job before deleting the
-# volume. It is not part of the kustomization. If principals are configured, give it an access token
-# with the `backup`, `cluster`, `import` and `opt_out` permissions (see
-# docs/guides/access-control.md).
+# Recovers the opt-outs and erasures from the volume of a node that can no longer start. Set that
+# node's name in `pod-name` and `claimName` below, and apply this Job before deleting the volume. It
+# is not part of the kustomization. Its access token needs the `backup`, `cluster`, `erase_person`,
+# `import` and `opt_out` permissions.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -56,8 +55,17 @@ spec:
             - cluster
             - bring-in
             - /data
-            - --endpoint=http://refrain:7400
+            - --endpoint=https://refrain-0.$(DOMAIN):7400,https://refrain-1.$(DOMAIN):7400,https://refrain-2.$(DOMAIN):7400
+            - --ca-file=/etc/refrain/ca.pem
+            - --token-file=/etc/refrain/admin.token
             - --timeout=60s
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: DOMAIN
+              value: refrain-peers.$(POD_NAMESPACE).svc
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -71,9 +79,16 @@ spec:
               # The Job loads the node's state, so use the limit in statefulset.yaml.
               memory: 2Gi
           volumeMounts:
+            - name: admin
+              mountPath: /etc/refrain
+              readOnly: true
             - name: data
               mountPath: /data
       volumes:
+        - name: admin
+          secret:
+            secretName: refrain-admin
+            defaultMode: 288
         - name: data
           persistentVolumeClaim:
             claimName: data-refrain-1

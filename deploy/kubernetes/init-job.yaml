@@ -1,6 +1,5 @@
-# Initializes the cluster. Apply this Job once, after the pods have started; it is deleted
-# automatically. It is not part of the kustomization: if refrain-0 loses its disk, it must rejoin
-# the existing cluster (see docs/guides/operate.md) instead of starting a new, empty one.
+# Forms the cluster. Apply this Job once, after the kustomization; it is deleted automatically.
+# It is not part of the kustomization, so that lost volumes never become a new, empty cluster.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -24,6 +23,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
+        fsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -34,10 +34,23 @@ spec:
             - cluster
             - init
             - --if-needed
-            - --with=refrain-1.refrain-peers:7401
-            - --with=refrain-2.refrain-peers:7401
-            - --endpoint=http://refrain-0.refrain-peers:7400
+            - --check-endpoints
+            - --with=refrain-1.$(DOMAIN):7401,refrain-2.$(DOMAIN):7401
+            - --endpoint=https://refrain-0.$(DOMAIN):7400,https://refrain-1.$(DOMAIN):7400,https://refrain-2.$(DOMAIN):7400
+            - --ca-file=/etc/refrain/ca.pem
+            - --token-file=/etc/refrain/admin.token
             - --timeout=60s
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: DOMAIN
+              value: refrain-peers.$(POD_NAMESPACE).svc
+          volumeMounts:
+            - name: admin
+              mountPath: /etc/refrain
+              readOnly: true
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -49,3 +62,8 @@ spec:
               memory: 32Mi
             limits:
               memory: 64Mi
+      volumes:
+        - name: admin
+          secret:
+            secretName: refrain-admin
+            defaultMode: 288

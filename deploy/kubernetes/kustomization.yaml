@@ -1,8 +1,5 @@
-# For evaluation only: every pod that can reach a node has full access. Use ../kubernetes-secure or
-# the Helm chart in production.
-#
-# Apply with `kubectl apply --namespace NAME --kustomize deploy/kubernetes`. Two one-time steps are
-# separate: create the Secret (secret.example.yaml) first, and run the Job (init-job.yaml) last.
+# Three nodes with TLS and principals. Two one-time steps are separate: create the Secrets first,
+# and run init-job.yaml last. docs/guides/kubernetes.md has the commands.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

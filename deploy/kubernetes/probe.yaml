@@ -1,7 +1,9 @@
 # Runs `refrain probe`, which verifies every node's guarantees twice a minute and serves the results
 # on port 9101 (job `refrain-probe` in deploy/prometheus). It is not part of the kustomization:
-# first run `refrain probe --prepare` once to create the `refrain-probe` namespace. If principals
-# are configured, give it an access token (see docs/guides/access-control.md).
+# first run `refrain probe --prepare` once, and create the probe's principal (see
+# docs/guides/monitor.md). Then store its access token:
+#
+#   kubectl create secret generic refrain-probe --from-file=ca.pem,probe.token
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -28,6 +30,7 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
+        fsGroup: 65532
         seccompProfile:
           type: RuntimeDefault
       containers:
@@ -38,9 +41,20 @@ spec:
             - probe
             - --every=30s
             - --metrics-listen=0.0.0.0:9101
-            - --endpoint=http://refrain-0.refrain-peers:7400
-            - --endpoint=http://refrain-1.refrain-peers:7400
-            - --endpoint=http://refrain-2.refrain-peers:7400
+            - --endpoint=https://refrain-0.$(DOMAIN):7400,https://refrain-1.$(DOMAIN):7400,https://refrain-2.$(DOMAIN):7400
+            - --ca-file=/etc/refrain/ca.pem
+            - --token-file=/etc/refrain/probe.token
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            - name: DOMAIN
+              value: refrain-peers.$(POD_NAMESPACE).svc
+          volumeMounts:
+            - name: probe
+              mountPath: /etc/refrain
+              readOnly: true
           ports:
             - name: metrics
               containerPort: 9101
@@ -64,3 +78,8 @@ spec:
               memory: 32Mi
             limits:
               memory: 128Mi
+      volumes:
+        - name: probe
+          secret:
+            secretName: refrain-probe
+            defaultMode: 288

@@ -1,5 +1,5 @@
 # Client Service. Any ready node can serve any request. A gRPC connection stays on one node, so
-# clients that need failover should list all three (refrain-0.refrain-peers:7400, ...).
+# clients that need failover should list all three (refrain-0.refrain-peers.NAMESPACE.svc, ...).
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,7 +13,7 @@ spec:
     - name: grpc
       port: 7400
       targetPort: clients
-      appProtocol: grpc
+      appProtocol: https
 ---
 # Service for one-click unsubscribe links (`/u/`) and browser signals (`POST /v1/.../signals`),
 # which senders do not retry. It includes nodes that are not ready: a node without a quorum spools
@@ -32,7 +32,7 @@ spec:
     - name: http
       port: 7400
       targetPort: clients
-      appProtocol: http
+      appProtocol: https
 ---
 # Peer Service, which gives each pod a DNS name. It includes pods that are not ready, because nodes
 # must reach each other to become ready.
@@ -54,4 +54,4 @@ spec:
     - name: grpc
       port: 7400
       targetPort: clients
-      appProtocol: grpc
+      appProtocol: https

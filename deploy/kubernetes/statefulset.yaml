@@ -70,13 +70,19 @@ spec:
               containerPort: 7400
             - name: peers
               containerPort: 7401
-          # Names the peer and link key files (see secret.example.yaml). Without it, the nodes use
-          # the token key.
+          # Names the link key file, which a new cluster requires. An existing cluster without one
+          # uses its token key.
           envFrom:
             - configMapRef:
                 name: refrain-key-files
                 optional: true
           env:
+            - name: REFRAIN_CONFIG
+              value: /etc/refrain/refrain.toml
+            - name: REFRAIN_TLS_CERT
+              value: /etc/refrain/node.pem
+            - name: REFRAIN_PEER_KEY_FILE
+              value: /etc/refrain/peer.key
             - name: POD_NAME
               valueFrom:
                 fieldRef:
@@ -95,9 +101,6 @@ spec:
               value: $(POD_NAME).refrain-peers.$(POD_NAMESPACE).svc:7400
             - name: REFRAIN_PEER_ADVERTISE
               value: $(POD_NAME).refrain-peers.$(POD_NAMESPACE).svc:7401
-            # Allows plaintext and trusts every caller. ../kubernetes-secure removes this.
-            - name: REFRAIN_INSECURE
-              value: "true"
             - name: REFRAIN_JOIN
               value: "true"
             - name: REFRAIN_TOKEN_KEY_FILE
@@ -113,26 +116,21 @@ spec:
             #   value: http://$(HOST_IP):4317
             # - name: REFRAIN_TRACES_SAMPLED
             #   value: "0.01"
-          # Allows time to replay a long log at startup.
+          # Allows time to replay a long log at startup. gRPC probes do not support TLS.
           startupProbe:
-            grpc:
-              port: 7400
-              service: live
+            httpGet: {path: /livez, port: clients, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 150
           # Checks only that the process responds. A restart would not fix a lost quorum.
           livenessProbe:
-            grpc:
-              port: 7400
-              service: live
+            httpGet: {path: /livez, port: clients, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
           # Ready means that the node is a cluster member, has a quorum and has caught up.
           readinessProbe:
-            grpc:
-              port: 7400
+            httpGet: {path: /readyz, port: clients, scheme: HTTPS}
             periodSeconds: 3
             timeoutSeconds: 2
             failureThreshold: 2
@@ -150,6 +148,9 @@ spec:
               # can briefly double during a snapshot under heavy write load.
               memory: 2Gi
           volumeMounts:
+            - name: node
+              mountPath: /etc/refrain
+              readOnly: true
             - name: data
               mountPath: /data
             - name: token-key
@@ -159,6 +160,11 @@ spec:
               mountPath: /var/run/secrets/kubernetes.io/serviceaccount
               readOnly: true
       volumes:
+        - name: node
+          secret:
+            secretName: refrain-node
+            # 0440, because Refrain rejects world-readable secrets.
+            defaultMode: 288
         # Verifying service account tokens requires the API server's CA, but no token.
         - name: kubernetes-ca
           configMap:
@@ -166,7 +172,6 @@ spec:
         - name: token-key
           secret:
             secretName: refrain-token-key
-            # 0440 (group-readable). The node rejects a world-readable key.
             defaultMode: 288
   volumeClaimTemplates:
     - metadata:

@@ -50,7 +50,8 @@ class Kubelet:
             for uid in self.pods.keys() - pods.keys():
                 run("docker", "stop", "--timeout", str(self.pods[uid]["spec"]["terminationGracePeriodSeconds"]), uid)
                 run("docker", "rm", "--volumes", uid)
-                del self.pods[uid]
+                metadata = self.pods.pop(uid)["metadata"]
+                self.addresses.pop((metadata["namespace"], metadata["name"]), None)
             for uid, pod in pods.items():
                 if pod["status"]["phase"] not in ("Succeeded", "Failed"):
                     self._sync(uid, pod)

@@ -1,4 +1,4 @@
-"""Installs the chart and the Kustomize overlay, and uses the resulting cluster."""
+"""Installs the chart and the Kustomize manifests, and uses the resulting cluster."""
 
 import base64
 import hashlib
@@ -12,14 +12,17 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+import yaml
 from control_plane import control_plane
 from guides import block
 from harness import ROOT, attempt, binary, probe, run, wait_until
 from kubelet import Kubelet
 
 CHART = ROOT / "deploy/helm/refrain"
+KUSTOMIZE = ROOT / "deploy/kubernetes"
 ALL_OPTIONS = Path(__file__).with_name("all-options.yaml")
 ADA = ["--email", "ada@example.com", "--purpose", "marketing.email"]
+PEERS = [f"refrain-{one}.refrain-peers.refrain.svc:7401" for one in (1, 2)]
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 
 
@@ -35,7 +38,7 @@ class Deployment:
         script, _, remote = block(page, marker).partition("refrain cluster ")
         self.run_script(script + (" true" if remote else ""))
         if remote:
-            assert self.cli("cluster", *shlex.split(remote)).returncode == 0
+            assert self.cli("cluster", *shlex.split(remote.replace("\\\n", ""))).returncode == 0
 
     def run_script(self, script):
         variables = {"HOME": str(self.directory), "PATH": f"{self.refrain.parent}:{os.environ['PATH']}"}
@@ -59,8 +62,25 @@ class Deployment:
     def members(self):
         return json.loads(self.cli("cluster", "status").stdout)["members"]
 
+    def wait_for_pods(self, scheme="https"):
+        """Waits until all nodes are listening, even if they are not ready."""
+
+        def is_listening(ordinal):
+            address = self.kubelet.addresses.get((self.namespace, f"refrain-{ordinal}"))
+            return address and probe(f"{scheme}://{address}:7400/livez")[0] == 200
+
+        wait_until(lambda: all(map(is_listening, range(3))))
+
     def wait_for_rollout(self):
         self.plane.kubectl("-n", self.namespace, "rollout", "status", "statefulset/refrain", "--timeout=5m")
+
+    def fail_second_node(self):
+        """Removes refrain-1 from the cluster, and damages its log so that it cannot start."""
+        (failed,) = [member["node_id"] for member in self.members() if member["peer_address"].startswith("refrain-1")]
+        assert self.cli("cluster", "remove", failed).returncode == 0
+        for file in self.kubelet.claim("refrain", "data-refrain-1").glob("*.ring"):
+            file.write_bytes(b"damaged")
+        self.plane.kubectl("-n", "refrain", "delete", "pod", "refrain-1")
 
     def verify(self):
         """Verifies that three voters serve only authenticated callers, and opts Ada out."""
@@ -102,12 +122,7 @@ def test_default_values(deployment):
     regenerated = plane.helm("template", "refrain", CHART, "-n", "refrain", "--show-only=templates/keys.yaml")
     assert "immutable" in attempt("kubectl", "apply", "-f-", input=regenerated, KUBECONFIG=plane.config).stderr
 
-    (failed,) = [member["node_id"] for member in deployment.members() if member["peer_address"].startswith("refrain-1")]
-    assert deployment.cli("cluster", "remove", failed).returncode == 0
-    # A damaged log stops the node from starting.
-    for file in deployment.kubelet.claim("refrain", "data-refrain-1").glob("*.ring"):
-        file.write_bytes(b"damaged")
-    plane.kubectl("-n", "refrain", "delete", "pod", "refrain-1")
+    deployment.fail_second_node()
     deployment.follow("bringIn")
     assert [member["role"] for member in deployment.members()] == ["voter"] * 3
 
@@ -146,9 +161,10 @@ def test_lost_volumes_never_lead_to_an_empty_cluster(deployment):
     data = deployment.kubelet.directory / uid
     run(refrain, "restore", "backup", "--key=backup.key", "--token-key-file=token.key", "--data", data, cwd=home)
     run("chown", "-R", "65532:65532", data)
-    plane.helm("install", "refrain", CHART, "-n", "refrain", "--set=bootstrap=never")
+    plane.helm("install", "refrain", CHART, "-n", "refrain")
     wait_until(lambda: deployment.cli("check", *ADA).returncode == 3)
-    plane.helm("upgrade", "refrain", CHART, "-n", "refrain", "--set=bootstrap=always", "--wait")
+    deployment.wait_for_pods()
+    assert deployment.cli("cluster", "add", *PEERS).returncode == 0
     assert [member["role"] for member in deployment.members()] == ["voter"] * 3
 
 
@@ -217,12 +233,12 @@ def test_existing_secrets(deployment):
     plane, directory = deployment.plane, deployment.directory
     plane.kubectl("create", "namespace", "refrain")
     run(deployment.refrain, "cert", "node", "*.refrain-peers.refrain.svc", cwd=directory)
-    values = {"tokens": {"sha256": {}}}
+    values = {"tokens": {"sha256": {}}, "settings": {"link_key_file": "/etc/refrain/keys/link.key"}}
     for name in ("admin", "jobs"):
         (directory / f"{name}.token").write_text(token := os.urandom(32).hex())
         values["tokens"]["sha256"][name] = hashlib.sha256(token.encode()).hexdigest()
     for name, flags in {
-        "keys": [f"--from-literal={key}.key={os.urandom(32).hex()}" for key in ("token", "peer")],
+        "keys": [f"--from-literal={key}.key={os.urandom(32).hex()}" for key in ("token", "peer", "link")],
         "tls": ["--from-file=tls.crt=node.pem,tls.key=node.pem,ca.crt=ca.pem"],
         "tokens": ["--from-file=admin=admin.token,jobs=jobs.token"],
     }.items():
@@ -232,30 +248,64 @@ def test_existing_secrets(deployment):
     manifests = run(*render, input=json.dumps(values))
     assert manifests == run(*render, input=json.dumps(values))
     plane.kubectl("apply", "-f-", input=manifests)
+    assert plane.get("-n", "refrain", "jobs")["items"] == []
+    deployment.wait_for_pods()
+    deployment.follow("cluster init")
     deployment.wait_for_rollout()
     deployment.verify()
 
 
-def test_kustomize_overlay(deployment):
-    deployment.follow("kubernetes-secure")
-    deployment.credentials = deployment.directory / "refrain-setup"
+def test_existing_keys_without_a_link_key_form_no_cluster(deployment):
+    plane = deployment.plane
+    plane.kubectl("create", "namespace", "refrain")
+    keys = [f"--from-literal={key}.key={os.urandom(32).hex()}" for key in ("token", "peer")]
+    plane.kubectl("-n", "refrain", "create", "secret", "generic", "own-keys", *keys)
+    notes = plane.helm("install", "refrain", CHART, "-n", "refrain", "--set=keys.existingSecret=own-keys")
+    assert "No cluster was formed" in notes
+    assert plane.get("-n", "refrain", "jobs")["items"] == []
+    (deployment.directory / "ca.pem").write_text(deployment.secret("refrain-tls")["ca.crt"])
+    (deployment.directory / "admin.token").write_text(deployment.secret("refrain-tokens")["admin"])
+    deployment.wait_for_pods()
+    result = deployment.cli("cluster", "init", "--with", *PEERS)
+    assert result.returncode != 0 and "link" in result.stdout + result.stderr
+
+
+def test_kustomize(deployment):
+    plane, kubelet = deployment.plane, deployment.kubelet
+    deployment.follow("apply -k")
+    setup = deployment.credentials = deployment.directory / "refrain-setup"
     deployment.wait_for_rollout()
     deployment.verify()
 
+    # The control plane has no Deployment controller, so run the probe's pod directly.
+    assert deployment.cli("probe", "--prepare").returncode == 0
+    files = "--from-file=ca.pem,probe.token=admin.token"
+    plane.kubectl("-n", "refrain", "create", "secret", "generic", "refrain-probe", files, cwd=setup)
+    spec = yaml.safe_load((KUSTOMIZE / "probe.yaml").read_text())["spec"]["template"]["spec"]
+    plane.apply("v1", "Pod", "probe", "refrain", spec=spec)
+    address = wait_until(lambda: kubelet.addresses.get(("refrain", "probe")))
+    wait_until(lambda: "refrain_probe_ok 1" in probe(f"http://{address}:9101/metrics")[1])
+    plane.kubectl("-n", "refrain", "delete", "pod", "probe")
 
-def test_insecure_cluster_moves_to_the_overlay_and_to_helm(deployment):
+    deployment.fail_second_node()
+    plane.kubectl("-n", "refrain", "apply", "-f", KUSTOMIZE / "bring-in-job.yaml")
+    plane.kubectl("-n", "refrain", "wait", "--for=condition=complete", "job/refrain-bring-in", "--timeout=5m")
+
+
+def test_insecure_cluster_is_secured_and_moves_to_helm(deployment):
     plane, home = deployment.plane, deployment.directory
     plane.kubectl("create", "namespace", "refrain")
     key = os.urandom(32).hex()
     plane.kubectl(
         "-n", "refrain", "create", "secret", "generic", "refrain-token-key", f"--from-literal=token.key={key}"
     )
-    plane.kubectl("-n", "refrain", "apply", "-k", ROOT / "deploy/kubernetes")
-    plane.kubectl("-n", "refrain", "apply", "-f", ROOT / "deploy/kubernetes/init-job.yaml")
+    plane.kubectl("-n", "refrain", "apply", "-k", Path(__file__).with_name("plaintext"))
+    deployment.wait_for_pods("http")
+    assert deployment.cli("cluster", "init", "--with", *PEERS, token=None, scheme="http").returncode == 0
     deployment.wait_for_rollout()
     assert deployment.cli("opt-out", *ADA, token=None, scheme="http").returncode == 0
 
-    script = block("kubernetes.md", "kubernetes-secure").replace("> peer.key", f"> peer.key; echo {key} >> peer.key")
+    script = block("kubernetes.md", "apply -k").replace("> peer.key", f"> peer.key; echo {key} >> peer.key")
     skipped = "token.key|link.key|key-files|init|create namespace"
     lines = [line for line in script.splitlines() if not re.search(skipped, line)]
     deployment.run_script("\n".join(lines))
@@ -265,10 +315,8 @@ def test_insecure_cluster_moves_to_the_overlay_and_to_helm(deployment):
 
     files = [f"--from-literal=token.key={key}", f"--from-file={deployment.credentials}/peer.key"]
     plane.kubectl("-n", "refrain", "create", "secret", "generic", "own-keys", *files)
-    plane.kubectl("-n", "refrain", "delete", "-k", ROOT / "deploy/kubernetes-secure", "--cascade=foreground")
-    plane.helm(
-        "install", "refrain", CHART, "-n", "refrain", "--set=keys.existingSecret=own-keys,bootstrap=never", "--wait"
-    )
+    plane.kubectl("-n", "refrain", "delete", "-k", KUSTOMIZE, "--cascade=foreground")
+    plane.helm("install", "refrain", CHART, "-n", "refrain", "--set=keys.existingSecret=own-keys", "--wait")
     deployment.credentials = home
     (home / "ca.pem").write_text(deployment.secret("refrain-tls")["ca.crt"])
     (home / "admin.token").write_text(deployment.secret("refrain-tokens")["admin"])
