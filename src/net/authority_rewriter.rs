@@ -13,7 +13,7 @@
 //! call on a connection has no address list, the rest of the connection is not inspected.
 
 /// The HTTP/2 client connection preface (RFC 9113, section 3.4).
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Size of a frame header: length (3 bytes), type (1), flags (1) and stream ID (4).
 const FRAME_HEADER_LEN: usize = 9;
 const HEADERS: u8 = 1;

@@ -106,7 +106,8 @@ impl Connection {
     /// Returns the first bytes of the connection without consuming them. Fails if the connection
     /// closes before sending any data.
     async fn peek(&mut self) -> io::Result<Vec<u8>> {
-        let mut first = vec![0; 16];
+        // hyper recognizes HTTP/2 only if a single read returns the whole preface.
+        let mut first = vec![0; authority_rewriter::PREFACE.len()];
         let count = self.io.read(&mut first).await?;
         if count == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
