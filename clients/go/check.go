@@ -23,6 +23,9 @@ type CheckRequest struct {
 	MinRevision uint64 `json:"min_revision,omitempty"`
 	// WantStamp requests a signed decision.
 	WantStamp bool `json:"want_stamp,omitempty"`
+	// GPC reports that the person's browser sent "Sec-GPC: 1". It denies the Global Privacy Control
+	// purposes, and records nothing.
+	GPC bool `json:"gpc,omitempty"`
 }
 
 // Answer is the cluster's response to a check.

@@ -84,3 +84,20 @@ func TestGuardForwardsGPCIfAnyValueIsOne(t *testing.T) {
 		equal(t, response.Code, status)
 	}
 }
+
+func TestGuardPassesGPCWithoutRecordingIt(t *testing.T) {
+	for values, want := range map[string]string{"1": "true", "0|1": "true", "0, 1": "true", "0|11": "", "": ""} {
+		client := fakeNode(t, func(w http.ResponseWriter, r *http.Request) {
+			var body map[string]json.RawMessage
+			equal(t, json.NewDecoder(r.Body).Decode(&body), nil)
+			equal(t, path.Base(r.URL.Path), "check")
+			equal(t, string(body["gpc"]), want)
+			fmt.Fprint(w, answer("allow"))
+		})
+		guard := Guard{Client: client, Purpose: "sale", Identify: func(*http.Request) Person { return ada }}
+		request, response := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+		request.Header["Sec-Gpc"] = strings.Split(values, "|")
+		guard.Wrap(http.NotFoundHandler()).ServeHTTP(response, request)
+		equal(t, response.Code, http.StatusNotFound)
+	}
+}

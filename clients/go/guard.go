@@ -18,13 +18,14 @@ type Checker interface {
 // after a DENY or if the person cannot be identified, and with 503 if there is no decision.
 //
 // Unless the purpose is essential, an opt-out in the browser script's cookie turns an ALLOW into a
-// [*DeniedError] with the reason BROWSER_OPT_OUT.
+// [*DeniedError] with the reason BROWSER_OPT_OUT. The header "Sec-GPC: 1" sets [CheckRequest.GPC].
 type Guard struct {
 	Client  *Client
 	Purpose string
 	// Identify returns the person whose data the request would use.
 	Identify func(*http.Request) Person
-	// ForwardGPC records a "Sec-GPC: 1" header before the check. It requires the opt_out permission.
+	// ForwardGPC also records a "Sec-GPC: 1" header before the check. It requires the opt_out
+	// permission.
 	ForwardGPC bool
 	// OnRefusal replaces the 403 and 503 responses, for example with a page without
 	// personalization.
@@ -62,7 +63,8 @@ func AnswerFrom(ctx context.Context) (Answer, bool) {
 func (g Guard) check(checker Checker, r *http.Request) (Answer, error) {
 	person := g.Identify(r)
 	// Some proxies join repeated headers with commas.
-	if g.ForwardGPC && slices.Contains(splitHeader(r.Header, "Sec-GPC", ","), "1") {
+	gpc := slices.Contains(splitHeader(r.Header, "Sec-GPC", ","), "1")
+	if gpc && g.ForwardGPC {
 		signal, err := checker.ReportSignal(r.Context(), person)
 		if err != nil {
 			return Answer{}, err
@@ -71,7 +73,7 @@ func (g Guard) check(checker Checker, r *http.Request) (Answer, error) {
 			return Answer{}, &Error{Reason: "SIGNAL_SPOOLED", Message: "the privacy signal is not in effect yet", Outcome: Unknown}
 		}
 	}
-	answer, err := checker.Check(r.Context(), CheckRequest{Person: person, Purpose: g.Purpose})
+	answer, err := checker.Check(r.Context(), CheckRequest{Person: person, Purpose: g.Purpose, GPC: gpc})
 	// A Checker other than Client could return a nil error without an ALLOW.
 	if err == nil && answer.Decision == "deny" {
 		return answer, &DeniedError{answer}

@@ -42,8 +42,8 @@ export class Client {
     purpose: string,
     options: api.CheckOptions = {},
   ): Promise<api.Answer> {
-    const { abortSignal, ...fields } = options;
-    const body = { ...this.#body(person, fields), purpose };
+    const { abortSignal, gpc, ...fields } = options;
+    const body = { ...this.#body(person, fields), purpose, gpc: gpc || undefined };
     const request = { method: "POST", path: "check", body, abortSignal };
     const result = evaluate(await this.#nodes.call(request, isAnswer), options);
     if (!result.allowed) throw result.error;
@@ -56,11 +56,11 @@ export class Client {
     purpose: string,
     options: api.CheckOptions = {},
   ): Promise<api.Result[]> {
-    const { abortSignal, ...fields } = options;
+    const { abortSignal, gpc, ...fields } = options;
     const checks = Array.from(people, (person) => {
       // One identifier too many fails this item, whereas more could fail the whole batch.
       const capped = identifiers(person).slice(0, MAX_IDENTIFIERS + 1);
-      return { ...this.#body(capped, fields), purpose };
+      return { ...this.#body(capped, fields), purpose, gpc: gpc || undefined };
     });
     const results: api.Result[] = [];
     try {

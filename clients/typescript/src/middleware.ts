@@ -29,7 +29,7 @@ interface GuardSocket {
 }
 
 export interface GuardOptions<Req, Res> {
-  /** Records a `Sec-GPC: 1` header before the check. Requires the `opt_out` permission. */
+  /** Also records a `Sec-GPC: 1` header before the check. Requires the `opt_out` permission. */
   forwardGpc?: boolean;
   /** Replaces the 403 and 503 responses, for example with a page without personalization. */
   onRefusal?: (error: unknown, request: Req, response: Res) => void | Promise<void>;
@@ -40,7 +40,7 @@ export interface GuardOptions<Req, Res> {
  * DENY or if the person cannot be identified, and with 503 if there is no decision.
  *
  * Unless the purpose is essential, an opt-out in the browser script's cookie turns an ALLOW into a
- * `DeniedError` with the reason `BROWSER_OPT_OUT`.
+ * `DeniedError` with the reason `BROWSER_OPT_OUT`. The header `Sec-GPC: 1` sets the check's `gpc`.
  */
 export function guard<
   Req extends GuardRequest,
@@ -57,11 +57,11 @@ export function guard<
     try {
       const person = await identify(request);
       if (!person) throw new RefrainError("IDENTIFIERS_REQUIRED", "the request names no person");
-      const hasSignal = forwardGpc && splitHeader(request.headers["sec-gpc"], ",").includes("1");
-      if (hasSignal && (await client.reportSignal(person)).spooled) {
+      const gpc = splitHeader(request.headers["sec-gpc"], ",").includes("1");
+      if (gpc && forwardGpc && (await client.reportSignal(person)).spooled) {
         throw new RefrainError("SIGNAL_SPOOLED", "the privacy signal is not in effect yet");
       }
-      const answer = await client.check(person, purpose);
+      const answer = await client.check(person, purpose, gpc ? { gpc } : undefined);
       // A checker other than `Client` could resolve without an ALLOW.
       if (answer?.decision === "deny") throw new DeniedError(answer);
       if (answer?.decision !== "allow") throw invalidAnswer("the checker returned no decision");

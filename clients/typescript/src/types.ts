@@ -35,6 +35,8 @@ export interface ReadOptions extends CallOptions {
 export interface CheckOptions extends ReadOptions {
   /** Requests a signed decision. */
   wantStamp?: boolean;
+  /** Whether the person's browser sent `Sec-GPC: 1`. Denies the GPC purposes, and records nothing. */
+  gpc?: boolean;
 }
 
 export interface WriteOptions extends CallOptions {

@@ -227,6 +227,32 @@ test("the guard forwards GPC if any value is 1", async (t) => {
   }
 });
 
+test("the guard passes GPC to the check without recording it", async (t) => {
+  for (const [value, gpc] of [
+    ["1", true],
+    ["0, 1", true],
+    [["0", "1"], true],
+    ["0, 11", undefined],
+    [undefined, undefined],
+  ]) {
+    const { client, requests } = await fakeNode(t, () => answer("allow"));
+    await guard(client, "sale", () => ada)({ headers: { "sec-gpc": value } }, {}, () => {});
+    const sent = requests.map(({ body }) => body.gpc);
+    assert.deepEqual(sent, [gpc], String(value));
+  }
+});
+
+test("a check sends gpc only if it is true", async (t) => {
+  const ok = answer("allow");
+  const { client, requests } = await fakeNode(t, () => ({ ...ok, results: [{ ok }] }));
+  for (const gpc of [true, false]) {
+    await client.check(ada, "sale", { gpc });
+    await client.checkMany([ada], "sale", { gpc });
+  }
+  const sent = requests.map(({ body }) => (body.items?.[0] ?? body).gpc);
+  assert.deepEqual(sent, [true, true, undefined, undefined]);
+});
+
 test("the guard admits only a checker's explicit ALLOW", async () => {
   const purpose = "marketing.email";
   const allowing = () => new StubClient().allow(purpose);

@@ -18,6 +18,7 @@ type reply = map[string]any
 type step struct {
 	Call, Purpose   string
 	Linked, Preview bool
+	GPC             bool
 	Scope           string
 	Identifiers     refrain.Person
 	From            uint64
@@ -59,7 +60,7 @@ func outcome(result string, value any, err error) reply {
 func run(client *refrain.Client, s step) reply {
 	ctx, person, purposes := context.Background(), s.Identifiers, []string{s.Purpose}
 	check := func(person ...refrain.Identifier) refrain.CheckRequest {
-		return refrain.CheckRequest{Person: person, Purpose: s.Purpose, MinRevision: s.MinRevision}
+		return refrain.CheckRequest{Person: person, Purpose: s.Purpose, MinRevision: s.MinRevision, GPC: s.GPC}
 	}
 	switch s.Call {
 	case "check":

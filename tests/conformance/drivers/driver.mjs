@@ -45,7 +45,7 @@ async function run({
   const ok = (value) => ({ result: "ok", value });
   switch (call) {
     case "check":
-      return decision(await client.check(id, purpose, { minRevision }));
+      return decision(await client.check(id, purpose, { minRevision, gpc: options.gpc }));
     case "batch": {
       const results = await client.checkMany(id, purpose, { minRevision });
       const replies = results.map((one) =>

@@ -25,11 +25,11 @@ def noted(response: Any) -> Any:
     return response
 
 
-def run(call, purpose, identifiers, min_revision=0, **other):
+def run(call, purpose, identifiers, min_revision=0, gpc=False, **other):
     person, value = [refrain.Identifier(**one) for one in identifiers], None
     match call:
         case "check":
-            noted(client.check(person, purpose, min_revision=min_revision)).require()
+            noted(client.check(person, purpose, min_revision=min_revision, gpc=gpc)).require()
             return {"result": "allow"}
         case "batch":
             decisions = map(noted, client.check_many(person, purpose, min_revision=min_revision))

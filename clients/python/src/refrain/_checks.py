@@ -22,6 +22,8 @@ class CheckOptions(TypedDict, total=False):
     region: str
     min_revision: int
     want_stamp: bool
+    gpc: bool
+    """Whether the person's browser sent `Sec-GPC: 1`. Denies the GPC purposes, and records nothing."""
 
 
 def check_request(settings: Settings, person: Person, purpose: str, options: CheckOptions) -> CheckRequest:

@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial, wraps
 from typing import Any, Protocol, TypeVar, Unpack, cast
 
@@ -12,10 +12,10 @@ from ._checks import CheckOptions
 from ._cookie import CookieHeader, cookie_denies
 from ._decision import Decision, Decisions, Denied
 from ._decorator_order import check_decorator_order
+from ._gpc import GpcHeader, has_signal, request_has_signal
 from ._identifier import Person
 from ._permit import Permit
 
-GpcHeader = str | Sequence[str] | None
 F = TypeVar("F", bound=Callable[..., Any])
 _session_checks: set[object] = set()
 # Before Python 3.12, only asyncio recognizes the mark on Django's async class-based views.
@@ -67,6 +67,9 @@ def requires(
         raise TypeError("forward_gpc needs a checker with a report_signal method")
     reporter: Any = checker
 
+    def check_options(args: tuple[Any, ...], kwargs: dict[str, Any]) -> CheckOptions:
+        return {**options, "gpc": True} if request_has_signal((*args, *kwargs.values())) else options
+
     def enforce(decision: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         # The `require` method of an unconfigured mock would allow everyone.
         if not isinstance(decision, Decision):
@@ -90,30 +93,22 @@ def requires(
 
         def guarded(*args: Any, **kwargs: Any) -> Any:
             identifiers = person(*args, **kwargs)
-            if forward_gpc and _has_signal(forward_gpc(*args, **kwargs)):
+            if forward_gpc and has_signal(forward_gpc(*args, **kwargs)):
                 _wait(reporter.report_signal(identifiers))
-            enforce(_wait(checker.check(identifiers, purpose, **options)), args, kwargs)
+            enforce(_wait(checker.check(identifiers, purpose, **check_options(args, kwargs))), args, kwargs)
             return function(*args, **kwargs)
 
         async def guarded_async(*args: Any, **kwargs: Any) -> Any:
             identifiers = person(*args, **kwargs)
-            if forward_gpc and _has_signal(forward_gpc(*args, **kwargs)):
+            if forward_gpc and has_signal(forward_gpc(*args, **kwargs)):
                 # The signal is recorded even if the request is canceled while it waits for a thread.
                 await asyncio.shield(_call_async(reporter.report_signal, identifiers))
-            enforce(await _check_async(checker.check, identifiers, purpose, options), args, kwargs)
+            enforce(await _check_async(checker.check, identifiers, purpose, check_options(args, kwargs)), args, kwargs)
             return await function(*args, **kwargs)
 
         return cast(F, wraps(function)(guarded_async if any(map(_is_async, bodies)) else guarded))
 
     return decorate
-
-
-def _has_signal(header: object) -> bool:
-    values = [header or ""] if isinstance(header, str | None) else header
-    if not isinstance(values, Sequence) or not all(isinstance(value, str) for value in values):
-        raise TypeError('expected the Sec-GPC header as a string; use request.headers.get("sec-gpc")')
-    # Some proxies join repeated headers with commas.
-    return any(item.strip() == "1" for value in values for item in value.split(","))
 
 
 def _wait(result: object) -> object:
@@ -157,8 +152,11 @@ class Guarding:
         The `cookie` callback receives the same arguments and returns the request's `Cookie` header. Unless the purpose
         is essential, an opt-out in the browser script's cookie then raises `Denied` with the reason BROWSER_OPT_OUT.
 
-        The `forward_gpc` callback returns the request's `Sec-GPC` header. If it is `1`, the signal is recorded before
-        the check, which requires the `opt_out` permission. If that fails, the function raises `Error`.
+        A request with the header `Sec-GPC: 1` is denied the GPC purposes. The guard looks for the request among the
+        function's arguments, in their `request` attributes, and in Flask's request context.
+
+        To also record the signal, pass a `forward_gpc` callback that returns the request's `Sec-GPC` header. Recording
+        precedes the check and requires the `opt_out` permission. If it fails, the function raises `Error`.
         """
         checker = cast(Checker | AsyncChecker, self)
         return requires(checker, purpose, person, cookie=cookie, forward_gpc=forward_gpc, **options)

@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from refrain.v1 import types_pb2 as refrain_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19refrain/v1/decision.proto\x12\nrefrain.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16refrain/v1/types.proto\"\xc2\x01\n\x0c\x43heckRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12+\n\x0bidentifiers\x18\x02 \x03(\x0b\x32\x16.refrain.v1.Identifier\x12\x0f\n\x07purpose\x18\x03 \x01(\t\x12\x16\n\x0eschema_version\x18\x04 \x01(\r\x12\x14\n\x0cmin_revision\x18\x05 \x01(\x04\x12\x0f\n\x07service\x18\x06 \x01(\t\x12\x12\n\nwant_stamp\x18\x07 \x01(\x08\x12\x0e\n\x06region\x18\x08 \x01(\t\"\xca\x02\n\rCheckResponse\x12&\n\x08\x64\x65\x63ision\x18\x01 \x01(\x0e\x32\x14.refrain.v1.Decision\x12\"\n\x06reason\x18\x02 \x01(\x0e\x32\x12.refrain.v1.Reason\x12\x10\n\x08\x65vent_id\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x04\x12\x13\n\x0b\x64\x65\x63ision_id\x18\x05 \x01(\t\x12\x30\n\x0c\x65valuated_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05stamp\x18\x07 \x01(\t\x12\x13\n\x0boverride_id\x18\x08 \x01(\t\x12\x14\n\x0crefused_part\x18\t \x01(\t\x12\x17\n\x0fno_override_for\x18\n \x01(\t\x12/\n\x08warnings\x18\x0b \x03(\x0b\x32\x1d.refrain.v1.IdentifierWarning\"<\n\x11\x42\x61tchCheckRequest\x12\'\n\x05items\x18\x01 \x03(\x0b\x32\x18.refrain.v1.CheckRequest\"k\n\x0e\x42\x61tchCheckItem\x12\'\n\x02ok\x18\x01 \x01(\x0b\x32\x19.refrain.v1.CheckResponseH\x00\x12&\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x15.refrain.v1.ItemErrorH\x00\x42\x08\n\x06result\"b\n\tItemError\x12\x0c\n\x04\x63ode\x18\x01 \x01(\x05\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x08\x64\x65\x63ision\x18\x04 \x01(\x0e\x32\x14.refrain.v1.Decision\"S\n\x12\x42\x61tchCheckResponse\x12+\n\x07results\x18\x01 \x03(\x0b\x32\x1a.refrain.v1.BatchCheckItem\x12\x10\n\x08revision\x18\x02 \x01(\x04\"U\n\x12\x43heckStreamRequest\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\t\x12\'\n\x05\x63heck\x18\x02 \x01(\x0b\x32\x18.refrain.v1.CheckRequest\"\x88\x01\n\x13\x43heckStreamResponse\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\t\x12\'\n\x02ok\x18\x02 \x01(\x0b\x32\x19.refrain.v1.CheckResponseH\x00\x12&\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x15.refrain.v1.ItemErrorH\x00\x42\x08\n\x06result2\xf0\x01\n\x0f\x44\x65\x63isionService\x12<\n\x05\x43heck\x12\x18.refrain.v1.CheckRequest\x1a\x19.refrain.v1.CheckResponse\x12K\n\nBatchCheck\x12\x1d.refrain.v1.BatchCheckRequest\x1a\x1e.refrain.v1.BatchCheckResponse\x12R\n\x0b\x43heckStream\x12\x1e.refrain.v1.CheckStreamRequest\x1a\x1f.refrain.v1.CheckStreamResponse(\x01\x30\x01\x42$Z\"refrain.example/refrain/v1;refrainb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19refrain/v1/decision.proto\x12\nrefrain.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16refrain/v1/types.proto\"\xcf\x01\n\x0c\x43heckRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12+\n\x0bidentifiers\x18\x02 \x03(\x0b\x32\x16.refrain.v1.Identifier\x12\x0f\n\x07purpose\x18\x03 \x01(\t\x12\x16\n\x0eschema_version\x18\x04 \x01(\r\x12\x14\n\x0cmin_revision\x18\x05 \x01(\x04\x12\x0f\n\x07service\x18\x06 \x01(\t\x12\x12\n\nwant_stamp\x18\x07 \x01(\x08\x12\x0e\n\x06region\x18\x08 \x01(\t\x12\x0b\n\x03gpc\x18\t \x01(\x08\"\xca\x02\n\rCheckResponse\x12&\n\x08\x64\x65\x63ision\x18\x01 \x01(\x0e\x32\x14.refrain.v1.Decision\x12\"\n\x06reason\x18\x02 \x01(\x0e\x32\x12.refrain.v1.Reason\x12\x10\n\x08\x65vent_id\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x04\x12\x13\n\x0b\x64\x65\x63ision_id\x18\x05 \x01(\t\x12\x30\n\x0c\x65valuated_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05stamp\x18\x07 \x01(\t\x12\x13\n\x0boverride_id\x18\x08 \x01(\t\x12\x14\n\x0crefused_part\x18\t \x01(\t\x12\x17\n\x0fno_override_for\x18\n \x01(\t\x12/\n\x08warnings\x18\x0b \x03(\x0b\x32\x1d.refrain.v1.IdentifierWarning\"<\n\x11\x42\x61tchCheckRequest\x12\'\n\x05items\x18\x01 \x03(\x0b\x32\x18.refrain.v1.CheckRequest\"k\n\x0e\x42\x61tchCheckItem\x12\'\n\x02ok\x18\x01 \x01(\x0b\x32\x19.refrain.v1.CheckResponseH\x00\x12&\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x15.refrain.v1.ItemErrorH\x00\x42\x08\n\x06result\"b\n\tItemError\x12\x0c\n\x04\x63ode\x18\x01 \x01(\x05\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12&\n\x08\x64\x65\x63ision\x18\x04 \x01(\x0e\x32\x14.refrain.v1.Decision\"S\n\x12\x42\x61tchCheckResponse\x12+\n\x07results\x18\x01 \x03(\x0b\x32\x1a.refrain.v1.BatchCheckItem\x12\x10\n\x08revision\x18\x02 \x01(\x04\"U\n\x12\x43heckStreamRequest\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\t\x12\'\n\x05\x63heck\x18\x02 \x01(\x0b\x32\x18.refrain.v1.CheckRequest\"\x88\x01\n\x13\x43heckStreamResponse\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\t\x12\'\n\x02ok\x18\x02 \x01(\x0b\x32\x19.refrain.v1.CheckResponseH\x00\x12&\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x15.refrain.v1.ItemErrorH\x00\x42\x08\n\x06result2\xf0\x01\n\x0f\x44\x65\x63isionService\x12<\n\x05\x43heck\x12\x18.refrain.v1.CheckRequest\x1a\x19.refrain.v1.CheckResponse\x12K\n\nBatchCheck\x12\x1d.refrain.v1.BatchCheckRequest\x1a\x1e.refrain.v1.BatchCheckResponse\x12R\n\x0b\x43heckStream\x12\x1e.refrain.v1.CheckStreamRequest\x1a\x1f.refrain.v1.CheckStreamResponse(\x01\x30\x01\x42$Z\"refrain.example/refrain/v1;refrainb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,21 +35,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'Z\"refrain.example/refrain/v1;refrain'
   _globals['_CHECKREQUEST']._serialized_start=99
-  _globals['_CHECKREQUEST']._serialized_end=293
-  _globals['_CHECKRESPONSE']._serialized_start=296
-  _globals['_CHECKRESPONSE']._serialized_end=626
-  _globals['_BATCHCHECKREQUEST']._serialized_start=628
-  _globals['_BATCHCHECKREQUEST']._serialized_end=688
-  _globals['_BATCHCHECKITEM']._serialized_start=690
-  _globals['_BATCHCHECKITEM']._serialized_end=797
-  _globals['_ITEMERROR']._serialized_start=799
-  _globals['_ITEMERROR']._serialized_end=897
-  _globals['_BATCHCHECKRESPONSE']._serialized_start=899
-  _globals['_BATCHCHECKRESPONSE']._serialized_end=982
-  _globals['_CHECKSTREAMREQUEST']._serialized_start=984
-  _globals['_CHECKSTREAMREQUEST']._serialized_end=1069
-  _globals['_CHECKSTREAMRESPONSE']._serialized_start=1072
-  _globals['_CHECKSTREAMRESPONSE']._serialized_end=1208
-  _globals['_DECISIONSERVICE']._serialized_start=1211
-  _globals['_DECISIONSERVICE']._serialized_end=1451
+  _globals['_CHECKREQUEST']._serialized_end=306
+  _globals['_CHECKRESPONSE']._serialized_start=309
+  _globals['_CHECKRESPONSE']._serialized_end=639
+  _globals['_BATCHCHECKREQUEST']._serialized_start=641
+  _globals['_BATCHCHECKREQUEST']._serialized_end=701
+  _globals['_BATCHCHECKITEM']._serialized_start=703
+  _globals['_BATCHCHECKITEM']._serialized_end=810
+  _globals['_ITEMERROR']._serialized_start=812
+  _globals['_ITEMERROR']._serialized_end=910
+  _globals['_BATCHCHECKRESPONSE']._serialized_start=912
+  _globals['_BATCHCHECKRESPONSE']._serialized_end=995
+  _globals['_CHECKSTREAMREQUEST']._serialized_start=997
+  _globals['_CHECKSTREAMREQUEST']._serialized_end=1082
+  _globals['_CHECKSTREAMRESPONSE']._serialized_start=1085
+  _globals['_CHECKSTREAMRESPONSE']._serialized_end=1221
+  _globals['_DECISIONSERVICE']._serialized_start=1224
+  _globals['_DECISIONSERVICE']._serialized_end=1464
 # @@protoc_insertion_point(module_scope)

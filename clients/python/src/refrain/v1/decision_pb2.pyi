@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class CheckRequest(_message.Message):
-    __slots__ = ("namespace", "identifiers", "purpose", "schema_version", "min_revision", "service", "want_stamp", "region")
+    __slots__ = ("namespace", "identifiers", "purpose", "schema_version", "min_revision", "service", "want_stamp", "region", "gpc")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
@@ -17,6 +17,7 @@ class CheckRequest(_message.Message):
     SERVICE_FIELD_NUMBER: _ClassVar[int]
     WANT_STAMP_FIELD_NUMBER: _ClassVar[int]
     REGION_FIELD_NUMBER: _ClassVar[int]
+    GPC_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
     purpose: str
@@ -25,7 +26,8 @@ class CheckRequest(_message.Message):
     service: str
     want_stamp: bool
     region: str
-    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purpose: _Optional[str] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., want_stamp: bool = ..., region: _Optional[str] = ...) -> None: ...
+    gpc: bool
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purpose: _Optional[str] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., want_stamp: bool = ..., region: _Optional[str] = ..., gpc: bool = ...) -> None: ...
 
 class CheckResponse(_message.Message):
     __slots__ = ("decision", "reason", "event_id", "revision", "decision_id", "evaluated_at", "stamp", "override_id", "refused_part", "no_override_for", "warnings")
