@@ -5,10 +5,12 @@ TEST_ONLY selects tests by name. To run htmx and Turbo, name their files in TEST
 
 import os
 import signal
+from itertools import product
 from pathlib import Path
 
 from browser import PID, URL
-from website import GPC, SITE, Device, new_account, pages, reason, run_tests, site_link, until
+from playwright.sync_api import Browser
+from website import GPC, SITE, Device, new_account, pages, prefer, reason, run_tests, site_link, until
 
 HTML, JS = {"content-type": "text/html"}, {"content-type": "text/javascript"}
 CONTROL = "[data-refrain-opt-out]"
@@ -26,10 +28,10 @@ MANAGER = """{
 }"""
 
 
-def publish(device, name, body, link=None, head=""):
+def publish(device, name, body, link=None, head="", attributes=""):
     """Serves a page that has its own copy of the script, and returns its path."""
-    attribute = "" if link is None else f'data-link="{link}"'
-    html = f"""<!doctype html><head><script src="/refrain.js" data-endpoint="{URL}" {attribute}></script>{head}</head>
+    attributes += "" if link is None else f' data-link="{link}"'
+    html = f"""<!doctype html><head><script src="/refrain.js" data-endpoint="{URL}" {attributes}></script>{head}</head>
         <body hx-boost="true" hx-boost:inherited="true">
         <h1>{name}</h1><button data-refrain-opt-out></button><p data-refrain-status></p>{body}"""
     path = f"/{device.name}/{name}"
@@ -212,7 +214,92 @@ def test_opt_outs_and_gpc_reach_an_unmarked_manager(browser):
                 device.page.click(CONTROL)
             device.expect_status("signal" if gpc else "opted-out")
             assert device.page.evaluate("[!window.hasFired, +sessionStorage.loads]") == [True, 1 if gpc else 2]
-            assert not is_signed_in or "granted" not in device.page.evaluate("JSON.stringify(dataLayer)")
+
+
+def consent(command: str, value: str, **fields: object) -> str:
+    """Returns a banner's Consent Mode command for `ad_storage`."""
+    return f"dataLayer.push({['consent', command, {'ad_storage': value, **fields}]});"
+
+
+def open_signed_in(device: Device, script: str, attributes: str = "") -> None:
+    """Opens a page without marked tags, and waits until `sale` is allowed."""
+    link = site_link(new_account())
+    device.page.goto(SITE + publish(device, "home", "", link, f"<script>{script}</script>", attributes))
+    device.wait("refrain.allows('sale')")
+
+
+def test_manager_waits_for_the_account(browser: Browser) -> None:
+    for choice, banner in product(["out", "in"], ["", consent("default", "granted"), consent("update", "granted")]):
+        with Device(browser) as device:
+            account = new_account()
+            prefer(account, {"sale": choice})
+            device.context.add_init_script(LOADS)
+            head = f"<script>{banner}</script><script>{MANAGER}</script>"
+            device.page.goto(SITE + publish(device, "home", "", site_link(account), head))
+            device.wait("refrain.allows('analytics')")
+            assert device.page.evaluate("[!!window.hasFired, +sessionStorage.loads]") == [choice == "in", 1]
+            assert device.page.evaluate("dataLayer.filter(item => item.event === 'refrain_consent').length") == 1
+
+
+def test_banner_denial_is_never_granted(browser: Browser) -> None:
+    for command, attributes in ("default", ""), ("update", ""), ("update", "data-consent-mode"):
+        with Device(browser) as device:
+            open_signed_in(device, consent(command, "denied") + MANAGER, attributes)
+            assert device.page.evaluate("dataLayer.some(item => item[2]?.analytics_storage === 'granted')")
+            # Google's manager drops old commands.
+            device.page.evaluate("dataLayer.length = 0; document.dispatchEvent(new Event('visibilitychange'))")
+            device.wait("refrain.allows('sale')")
+            assert device.page.evaluate("!window.hasFired")
+            device.page.evaluate(consent("update", "granted"))
+            device.wait("window.hasFired")
+
+
+def test_banner_denial_applies_to_anonymous_visitors(browser: Browser) -> None:
+    with Device(browser) as device:
+        device.visit(f"<script>{consent('default', 'denied')}{MANAGER}</script>")
+        device.running()
+        assert device.page.evaluate("!window.hasFired")
+
+
+def test_late_banner_ends_the_grant(browser: Browser) -> None:
+    with Device(browser) as device:
+        open_signed_in(device, "")
+        device.page.evaluate(consent("default", "denied"))
+        device.wait("dataLayer.some(item => item[1] === 'update' && item[2].ad_storage === 'denied')")
+        device.page.add_script_tag(content=MANAGER)
+        assert device.page.evaluate("!window.hasFired")
+
+
+def test_regional_default_applies_only_in_its_region(browser: Browser) -> None:
+    commands = """dataLayer.filter(item => item[2]?.ad_storage)
+        .map(item => `${item[1]} ${item[2].ad_storage} ${item[2].region ?? "*"}`)"""
+    with Device(browser) as device:
+        head = f"<script>{consent('default', 'denied', region=['DE'])}</script>"
+        device.page.goto(SITE + publish(device, "home", "", "", head))
+        device.page.evaluate("link => refrain.setLink(link)", site_link(new_account()))
+        device.wait("refrain.allows('sale')")
+        assert device.page.evaluate(commands) == ["default denied *", "default denied DE", "default granted *"]
+
+
+def test_page_default_is_overridden_if_refrain_owns_the_state(browser: Browser) -> None:
+    connect = "refrain.connectBanner({ categories: {}, ready: () => true, read: () => false, watch() {} });"
+    for script, attributes in ("", "data-consent-mode"), (connect, ""):
+        with Device(browser) as device:
+            open_signed_in(device, script + consent("default", "denied") + MANAGER, attributes)
+            device.wait("window.hasFired")
+
+
+def test_pixel_is_granted_unless_a_banner_has_revoked_it(browser: Browser) -> None:
+    pixel = """window.fbq = (...command) => fbq.callMethod ? fbq.callMethod(command) : fbq.queue.push(command);
+        fbq.queue = [];"""
+    for banner, expected in ("", [["consent", "grant"]]), ("fbq('consent', 'revoke');", []):
+        with Device(browser) as device:
+            device.page.goto(SITE + publish(device, "home", "", "", f"<script>{pixel}{banner}</script>"))
+            assert device.page.evaluate("fbq.queue[0]") == ["consent", "revoke"]
+            device.page.evaluate("fbq.queue = []; fbq.callMethod = command => calls.push(command); calls = []")
+            device.page.evaluate("link => refrain.setLink(link)", site_link(new_account()))
+            device.wait("refrain.allows('sale')")
+            assert device.page.evaluate("calls") == expected
 
 
 def test_grant_counts_only_if_a_manager_has_read_it(browser):

@@ -477,7 +477,7 @@ def test_vendor_consent_follows_choices_but_not_tab_switches(browser):
         fbq('init', '1');
     </script>"""
     with Device(browser) as device:
-        device.visit(pixel, new_account(), 'data-consent-mode data-reload="false"')
+        device.visit(pixel, new_account(), 'data-reload="false"')
         device.running()
         assert device.page.evaluate("fbq.queue") == [["consent", "grant"], ["init", "1"]]
         device.page.evaluate("void (fbq.callMethod = command => window.last = command)")

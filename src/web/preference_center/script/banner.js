@@ -24,7 +24,7 @@ const COOKIE = "refrain_banner";
 const READY_POLL_MS = 100;
 
 /** @type {Banner} */
-let banner;
+export let banner;
 /** @type {string[]} */
 let categories;
 /** @type {string[] | false} The accepted categories that the next answer is compared with. */

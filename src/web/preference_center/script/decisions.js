@@ -60,6 +60,9 @@ export const decide = (purpose, entries = currentEntries()) => {
 };
 
 /** @type {(purpose: string) => boolean} */
+export const isDenied = (purpose) => decide(purpose) === false;
+
+/** @type {(purpose: string) => boolean} */
 export const hasConsent = (purpose) =>
   session.consents.some((consent) => consent.purpose === currentName(purpose));
 

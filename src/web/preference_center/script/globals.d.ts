@@ -22,7 +22,7 @@ interface TrustedTypePolicy {
 interface Window {
   refrain?: RefrainApi;
   dataLayer?: unknown[];
-  fbq?: ((...command: string[]) => void) & { callMethod?: unknown; queue?: unknown[] };
+  fbq?: ((...command: string[]) => void) & { callMethod?: unknown; queue?: string[][] };
   trustedTypes?: { createPolicy(name: string, rules: TrustedTypePolicy): TrustedTypePolicy };
 }
 

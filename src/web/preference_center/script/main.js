@@ -14,8 +14,8 @@ import { allCookies, changeEntries, deleteCookies, probeStorage } from "./cookie
 import {
   allows,
   currentEntries,
-  decide,
   hasConsent,
+  isDenied,
   isGranted,
   removeEndedOptIns,
   session,
@@ -39,9 +39,6 @@ const WATCHED = "script, [data-refrain], [data-refrain-status], [data-refrain-op
 /** @type {string | undefined} The purposes in the latest `refrain` event. */
 let announced;
 let polled = "";
-
-/** @type {(purpose: string) => boolean} */
-const isDenied = (purpose) => decide(purpose) === false;
 
 /**
  * Returns whether a reload would stop a tag that must not run. A page that starts without a link
@@ -86,7 +83,7 @@ const update = () => {
   if (source.isSettled) for (const resume of waitingForRules.splice(0)) resume();
   updateBanner();
   updateVendors();
-  updateTags(isDenied);
+  updateTags();
   deleteDeniedCookies();
   // The steps above may have found more purposes that the page uses.
   storeAccount();

@@ -1,6 +1,6 @@
 // Shows, hides and activates the elements that have a `data-refrain` attribute.
 
-import { allows } from "./decisions.js";
+import { allows, isDenied } from "./decisions.js";
 import { deliverMissedEvents, loadingModules, tagScripts, watchTags } from "./late.js";
 import { LOAD_TIMEOUT_MS } from "./limits.js";
 import { settings, warnOnce, words } from "./settings.js";
@@ -99,11 +99,8 @@ const activate = (element, purposes) => {
   }
 };
 
-/**
- * Updates the marked elements in document order. Frames are unloaded once `isDenied`.
- * @type {(isDenied: (purpose: string) => boolean) => void}
- */
-export const updateTags = (isDenied) => {
+/** Updates the marked elements in document order, and unloads the frames that are denied. */
+export const updateTags = () => {
   for (const element of document.querySelectorAll("[data-refrain]")) {
     const marked = /** @type {HTMLElement} */ (element);
     const purposes = words(marked.dataset.refrain);

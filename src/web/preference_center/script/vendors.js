@@ -1,7 +1,8 @@
 // Drives Google Consent Mode v2 and the Meta pixel's consent call.
 
+import { banner } from "./banner.js";
 import { unstored } from "./cookie.js";
-import { currentEntries, isCoveredBySignal, isGranted, session } from "./decisions.js";
+import { currentEntries, isCoveredBySignal, isDenied, isGranted, session } from "./decisions.js";
 import { currentName, optOutsOf } from "./rules.js";
 import { settings, words } from "./settings.js";
 import { source } from "./source.js";
@@ -9,11 +10,12 @@ import { running, started } from "./tags.js";
 
 /** @typedef {import("./rules.js").Entry} Entry */
 /** @typedef {Record<string, string>} Consents */
+/** @typedef {[name: string, command: string, values: Consents]} Command */
 
 const { meta: metaPurposes, ...googleTypes } = settings.consentTypes;
 
-/** @type {string | undefined} The state that Google received last. */
-let googleState;
+/** The state that Google received last. */
+let googleState = "[{},{}]";
 /** @type {string | undefined} The command that the pixel received last. */
 let metaState;
 /** @type {Consents[]} The updates that the tag manager may not have read, and the latest one. */
@@ -26,6 +28,16 @@ let updates = [];
 let previous;
 /** @type {Map<string, Entry[]>} The purposes that a tag manager could use, and the choices then. */
 const managed = new Map();
+/** @type {Set<Command>} The page's consent commands. A manager drops old ones from its queue. */
+const pageCommands = new Set();
+/** The values of our own commands. */
+const ownValues = new Set();
+/** @type {Consents} The latest value that we sent in an update, by type. */
+const sent = {};
+let hasPageRevokedMeta = false;
+
+/** Returns whether the page has handed its consent state to us, so that its defaults do not count. */
+const isOwner = () => banner || settings.consentMode !== undefined;
 
 /** A tag manager replaces `push` when it has loaded. */
 const hasManager = () => window.dataLayer && window.dataLayer.push !== [].push;
@@ -34,11 +46,11 @@ const hasManager = () => window.dataLayer && window.dataLayer.push !== [].push;
 const hasOptOut = (entries, purpose) => optOutsOf(entries, currentName(purpose)).length > 0;
 
 /**
- * Returns the values that any script has set for a consent type, oldest first.
- * @type {(type: string, command?: string) => Consents[]}
+ * Returns the values that the commands set for a consent type, oldest first.
+ * @type {(type: string, command?: string, commands?: Iterable<unknown>) => Consents[]}
  */
-const valuesFor = (type, command) =>
-  /** @type {[string, string, Consents][]} */ (window.dataLayer ?? [])
+const valuesFor = (type, command, commands = window.dataLayer ?? []) =>
+  /** @type {Command[]} */ ([...commands])
     .filter(
       (item) => item?.[0] === "consent" && item[2]?.[type] && (!command || item[1] === command),
     )
@@ -62,8 +74,9 @@ const isDeniedEverywhere = (type) =>
  */
 function gtag(...command) {
   window.dataLayer ??= [];
-  // The defaults must precede the page's commands.
-  const isFirst = command[1] === "default" && !hasManager();
+  ownValues.add(command[2]);
+  // The initial defaults must precede the page's commands.
+  const isFirst = ownValues.size === 1 && !hasManager();
   // biome-ignore lint/complexity/noArguments: see above
   window.dataLayer[isFirst ? "unshift" : "push"](arguments);
 }
@@ -74,25 +87,17 @@ const areGranted = (purposes) =>
     .map((purpose) => session.used.add(purpose) && isGranted(purpose))
     .every(Boolean);
 
-/** @type {(isAllowed: (purposes: string) => boolean) => Record<string, string>} */
-const consentTypes = (isAllowed) =>
-  Object.fromEntries(
-    Object.entries(googleTypes).map(([type, purposes]) => [
-      type,
-      isAllowed(purposes) ? "granted" : "denied",
-    ]),
-  );
-
-/** @type {(types: Consents) => void} */
-const sendUpdate = (types) => {
+/** @type {(types: Consents, command?: string) => void} */
+const send = (types, command = "update") => {
   if (hasManager()) updates = [];
   // A manager that loads later must not start tags on a queued grant that has ended.
   for (const queued of updates) {
     for (const type in types) if (types[type] === "denied") queued[type] = "denied";
   }
   updates.push(types);
-  gtag("consent", "update", types);
-  window.dataLayer?.push({ event: "refrain_consent" });
+  gtag("consent", command, types);
+  // An earlier event would use up the triggers that fire once per page.
+  if (source.isSettled) window.dataLayer?.push({ event: "refrain_consent" });
 };
 
 /** Counts every type that a loaded manager has not seen denied as a started tag. */
@@ -120,63 +125,91 @@ export const mustStopManager = () =>
     ([purpose, entries]) => hasOptOut(currentEntries(), purpose) && !hasOptOut(entries, purpose),
   );
 
-/** Sends opt-outs without waiting for a node, and repeats them after another script's grant. */
-const sendDenials = () => {
-  const entries = currentEntries();
-  const isSignalNew =
-    navigator.globalPrivacyControl &&
+/**
+ * Returns whether the visitor has opted out. Unlike a decision, this does not wait for a node.
+ * @type {(purpose: string) => boolean | undefined}
+ */
+const isRefused = (purpose) =>
+  hasOptOut(currentEntries(), purpose) ||
+  (navigator.globalPrivacyControl &&
     !source.isSettled &&
-    !entries.some((entry) => entry.origin === "g");
-  const isRefused = (/** @type {string} */ purpose) =>
-    session.used.add(purpose) &&
-    (hasOptOut(entries, purpose) || (isSignalNew && isCoveredBySignal(purpose)));
-  const denials = Object.entries(googleTypes)
-    .filter(
-      ([type, purposes]) =>
-        words(purposes).some(isRefused) &&
-        !(isDeniedEverywhere(type) && valuesFor(type).pop()?.[type] === "denied"),
-    )
-    .map(([type]) => [type, "denied"]);
-  if (denials.length) sendUpdate(Object.fromEntries(denials));
+    !currentEntries().some((entry) => entry.origin === "g") &&
+    isCoveredBySignal(purpose));
+
+const sendDefaults = () => {
+  /** @type {Record<string, unknown>} */
+  const defaults = { wait_for_update: 500 };
+  for (const [type, purposes] of Object.entries(googleTypes)) {
+    defaults[type] = words(purposes).length ? "denied" : "granted";
+  }
+  gtag("consent", "default", defaults);
 };
 
+/** Grants a type only if its purposes are allowed and no other script, such as a banner, denies it. */
 const updateGoogle = () => {
-  if (googleState === undefined) {
-    googleState = "";
-    const defaults = consentTypes((purposes) => !words(purposes).length);
-    gtag("consent", "default", { ...defaults, wait_for_update: 500 });
+  /** @type {Consents} */
+  const regional = {};
+  for (const [type, purposes] of Object.entries(googleTypes)) {
+    const isAllowed = areGranted(purposes);
+    // The page's latest update counts, or else all its defaults.
+    let values = valuesFor(type, "update", pageCommands).slice(-1);
+    if (!values.length && !isOwner()) values = valuesFor(type, "default", pageCommands);
+    if (
+      words(purposes).some(isRefused) &&
+      !(isDeniedEverywhere(type) && valuesFor(type).pop()?.[type] === "denied")
+    ) {
+      // Send an opt-out at once, and again after another script's grant.
+      sent[type] = "denied";
+      googleState = "";
+    } else if (source.isSettled || source.link || sent[type]) {
+      const pageAllows = values.every((value) => value[type] === "granted");
+      if (pageAllows && isAllowed) {
+        sent[type] = "granted";
+      } else if (
+        sent[type] ||
+        words(purposes).some(isDenied) ||
+        // The page's grant has replaced our default, although the decision is unknown.
+        (pageAllows && !isDeniedEverywhere(type))
+      ) {
+        sent[type] = "denied";
+      } else if (isAllowed && values.every((value) => value.region)) {
+        // An update would apply in every region, so withdraw only our global default.
+        regional[type] = "granted";
+      }
+    }
   }
-  if (!source.isSettled && !googleState) return;
-  const types = consentTypes(areGranted);
-  if (googleState === JSON.stringify(types)) return;
-  googleState = JSON.stringify(types);
-  sendUpdate(types);
+  const state = JSON.stringify([sent, regional]);
+  if (state === googleState) return;
+  googleState = state;
+  if (Object.keys(regional).length) send(regional, "default");
+  send({ ...sent });
 };
 
 const updateMeta = () => {
   const { fbq } = window;
   if (!fbq) return;
   const state = areGranted(metaPurposes) ? "grant" : "revoke";
-  if (state === metaState) return;
-  if (fbq.callMethod || !fbq.queue) fbq("consent", state);
-  // The library has not loaded. The command must precede the queued events, and replace our
-  // earlier one, because the library stops processing its queue at a `revoke`.
-  else fbq.queue.splice(0, metaState ? 1 : 0, ["consent", state]);
+  if (fbq.callMethod || !fbq.queue) {
+    const isWithheld = state === "grant" && hasPageRevokedMeta && !isOwner();
+    if (state !== metaState && !isWithheld) fbq("consent", state);
+  } else {
+    // The library has not loaded. The command must precede the queued events, and replace our
+    // earlier one, because the library stops processing its queue at a `revoke`.
+    fbq.queue.splice(0, metaState ? 1 : 0, ["consent", state]);
+    for (const [name, value] of fbq.queue.slice(1)) {
+      if (name === "consent") hasPageRevokedMeta = value === "revoke";
+    }
+  }
   metaState = state;
 };
 
 export const updateVendors = () => {
-  // A page that has a link and marks no tag may have another owner for its consent state.
-  const isEnabled =
-    googleState !== undefined ||
-    settings.link === undefined ||
-    settings.consentMode !== undefined ||
-    document.querySelector('[data-refrain][type="text/plain" i], [data-refrain-src]');
   if (settings.consentMode === "off") return;
-  countGrants();
-  if (isEnabled) {
-    updateGoogle();
-    updateMeta();
+  for (const item of /** @type {Command[]} */ (window.dataLayer ?? [])) {
+    if (item?.[0] === "consent" && !ownValues.has(item[2])) pageCommands.add(item);
   }
-  sendDenials();
+  countGrants();
+  if (!ownValues.size) sendDefaults();
+  updateGoogle();
+  updateMeta();
 };
