@@ -205,12 +205,18 @@ fn claim(authorization: &str, name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::HeaderValue;
+
     use super::*;
 
     fn read(source: &str, target: &str, lines: &str) -> String {
         let headers = lines.lines().map(|line| line.split_once(": ").unwrap());
-        let headers = headers
-            .map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap()));
+        let headers = headers.map(|(name, value)| {
+            (
+                name.parse::<HeaderName>().unwrap(),
+                HeaderValue::from_bytes(value.as_bytes()).unwrap(),
+            )
+        });
         let request = ProxiedRequest { headers: &headers.collect(), target };
         match request.readings(&source.to_owned().try_into().unwrap()) {
             Ok(readings) => readings.standard.unwrap_or_default(),
