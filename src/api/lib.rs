@@ -42,7 +42,7 @@ use axum::http::{Extensions, HeaderMap};
 use refrain_auth::{AuthenticationError, Caller, Pool, PrincipalStore, RateLimiter, Requirements};
 use refrain_authority::{Authority, Unavailable};
 use refrain_base::clock::{Clock, Entropy};
-use refrain_config::{Deadlines, pages::ActivePages, proxies::Rules};
+use refrain_config::{Deadlines, SecretSource, pages::ActivePages, proxies::Rules};
 use refrain_domain::{
     Body, CommandOutcome, Millis, Rejection, State, TokenKey, decision_id::DecisionKey,
 };
@@ -73,6 +73,7 @@ pub struct ApiParts {
     pub feed: Feed,
     /// The key that derives subject tokens from identifiers.
     pub token_key: TokenKey,
+    pub token_key_source: SecretSource,
     /// Whether nodes also accept the token key for peer authentication. If so, a gate could
     /// impersonate a node, because gates receive the token key.
     pub token_key_admits_peers: bool,
@@ -220,12 +221,11 @@ impl Api {
 
     /// Builds the call context from the caller that the middleware authenticated. Fails if the
     /// request bypassed the access check.
-    fn call(
-        &self,
-        headers: &HeaderMap,
-        extensions: &Extensions,
-    ) -> Result<Call, AuthenticationError> {
+    fn call(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Call, Failure> {
         let caller = extensions.get::<Caller>();
+        if headers.contains_key(refrain_base::IMPLICIT_NAMESPACE_HEADER) {
+            self.check_implicit_namespace()?;
+        }
         Ok(Call {
             caller: caller.cloned().ok_or(AuthenticationError::TokenMissing)?,
             deadline: self.deadline(headers).with_arrival(extensions),
@@ -233,6 +233,12 @@ impl Api {
                 .get()
                 .map(|CallerLimits { rate_limiter, .. }| rate_limiter.clone()),
         })
+    }
+
+    /// Fails if a person who has chosen no namespace is unlikely to mean `default`.
+    pub fn check_implicit_namespace(&self) -> Result<(), Failure> {
+        let is_required = self.authority().with_local_state(State::requires_namespace);
+        (!is_required).ok_or(status::Input::NamespaceRequired.into())
     }
 
     pub fn deadline(&self, headers: &HeaderMap) -> Deadline {

@@ -4,7 +4,7 @@
 use std::mem;
 
 use refrain_auth::{AccessScope, Caller, Permission, Requirement};
-use refrain_domain::{Detail, Event, EventKind, Namespace, PurposeName, Registry, Revision};
+use refrain_domain::{Detail, Event, EventKind, Namespace, PurposeName, Registry, Revision, State};
 use refrain_feed::{FeedError, Head};
 use refrain_proto::v1;
 use tokio::time::Instant;
@@ -152,7 +152,12 @@ fn hide_origin(event: &mut v1::Event) {
 
 impl Api {
     /// Converts an event for a watcher, and removes the parts that `view` does not cover.
-    pub async fn visible_event(&self, event: Event, view: &View) -> v1::Event {
+    pub async fn visible_event(&self, mut event: Event, view: &View) -> v1::Event {
+        if event.has_reason() {
+            self.authority()
+                .with_local_state(State::erased_subjects)
+                .clear_reasons(&mut event, None);
+        }
         let namespace = event.namespace.clone();
         let mut hides_origin = false;
         let event = if view.sees_all_purposes(namespace.as_ref()) {

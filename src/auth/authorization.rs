@@ -30,8 +30,8 @@ pub enum AuthorizationError {
 /// The state machine requires two-person approval for any change that permits more processing. For
 /// proposals and approvals, this function also checks the prerequisites:
 ///
-/// - The caller must be authenticated. The `local` and `anonymous` principals do not qualify,
-///   because a network address cannot prove that two callers are different people.
+/// - The caller must be authenticated, because a network address cannot prove that two callers are
+///   different people. The exceptions are the changes that `local` and `anonymous` can make alone.
 /// - For an override, at least two configured principals must have the `override` permission.
 pub fn authorize(
     caller: &Caller,
@@ -40,6 +40,9 @@ pub fn authorize(
 ) -> Result<(), AuthorizationError> {
     caller.authorize(&requirements(body), registry)?;
     let kind = match body {
+        Body::Propose(propose) if propose.change.is_open_to_sole_operator() => return Ok(()),
+        // The state machine rejects an unauthenticated approval of any other change.
+        Body::Approve(approve) if approve.kind == ChangeKind::Registry => return Ok(()),
         Body::Propose(propose) => propose.change.kind(),
         Body::Approve(approve) => approve.kind,
         // Commands other than proposals and approvals need no further check here. If such a command

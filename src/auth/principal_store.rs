@@ -107,18 +107,18 @@ impl PrincipalStore {
         }
     }
 
-    /// Authenticates a console session that was started with an OIDC token at `started_at`. The
-    /// session is valid until `until`, even if the token expires earlier. `user_info` adds the
-    /// claims that the token lacks, if it has the same subject.
+    /// Authenticates a console session that was started with an OIDC token. The session ends at
+    /// `until`, or when the token expires. `user_info` adds the claims that the token lacks, if it
+    /// has the same subject.
     pub fn authenticate_session(
         &self,
         token: &[u8],
-        (started_at, until): (Millis, Millis),
+        until: Millis,
         user_info: &Map<String, Value>,
     ) -> Result<Caller, AuthenticationError> {
         let principals = self.current();
-        let (issuer, mut jwt) = self.verify_jwt(&principals, token, started_at)?;
-        jwt.expires = until;
+        let (issuer, mut jwt) = self.verify_jwt(&principals, token, self.clock.now())?;
+        jwt.expires = jwt.expires.min(until);
         if user_info.get("sub") == jwt.claims.get("sub") {
             for (name, value) in user_info {
                 // `email_verified` must not vouch for another address than the token's.

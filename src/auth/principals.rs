@@ -26,17 +26,18 @@ pub struct PresentedCredentials<'a> {
     pub bearer: Bearer<'a>,
     /// The remote address of the connection.
     pub address: Option<SocketAddr>,
+    /// Whether a loopback connection comes from a user other than root and the node's own.
+    pub is_other_user: bool,
     /// The names and expiry time of the client certificate.
     pub certificate: Option<(&'a [String], Millis)>,
-    /// The name of a request header that indicates forwarding by a proxy, if there is such a
-    /// header.
+    /// The request header or protocol version that indicates forwarding by a proxy, if any.
     pub proxied: Option<&'a str>,
 }
 
 impl<'a> PresentedCredentials<'a> {
     /// Creates credentials that consist only of an `authorization` header.
     pub fn from_bearer(bearer: Bearer<'a>) -> Self {
-        Self { bearer, address: None, certificate: None, proxied: None }
+        Self { bearer, address: None, is_other_user: false, certificate: None, proxied: None }
     }
 }
 
@@ -51,7 +52,13 @@ pub enum AuthenticationError {
     )]
     NotLoopback,
     #[error(
-        "the `{header}` header indicates that the request came through a proxy, but this node \
+        "this node has no principals configured, so it accepts requests only from root and from \
+         the user that runs it: call it as one of them, or create a principal with `refrain \
+         principal new`. To publish the unsubscribe pages, point the proxy at --public-listen"
+    )]
+    OtherUser,
+    #[error(
+        "`{header}` indicates that the request came through a proxy, but this node \
          cannot authenticate the request because no principals are configured. Configure \
          principals or call the node directly. Alternatively, start the node with --insecure to \
          trust every client that can reach the proxy"
@@ -232,9 +239,9 @@ impl Principals {
     /// If principals are configured, credentials are required even over loopback. The access token
     /// is used if present, and the client certificate otherwise.
     ///
-    /// If no principals are configured, the caller is identified by its remote address: loopback
-    /// callers are `local`, and other callers are `anonymous` if `insecure` is set. Both have every
-    /// permission except `override`.
+    /// If no principals are configured, the caller is identified by its remote address: root and the
+    /// node's own user are `local` over loopback, and other callers are `anonymous` if `insecure`
+    /// is set. Both have every permission except `override`.
     pub fn authenticate(
         &self,
         presented: &PresentedCredentials<'_>,
@@ -358,8 +365,9 @@ fn by_address(
     let mut address = presented.address.iter();
     let loopback = address.any(|address| address.ip().to_canonical().is_loopback());
     let name = match (loopback, presented.proxied, insecure) {
-        (true, None, _) => "local",
+        (true, None, _) if !presented.is_other_user => "local",
         (_, _, true) => "anonymous",
+        (true, None, false) => return Err(AuthenticationError::OtherUser),
         (true, Some(header), false) => {
             let header = header.to_owned();
             return Err(AuthenticationError::Proxied { header });

@@ -16,11 +16,8 @@ impl Authority {
         self.authorize(caller, &Requirement::anywhere(Permission::Watch).into())?;
         self.consensus.ensure_joined()?;
         let (table, now) = self.consensus.connectors();
-        let is_audit = status.kind == SITE_AUDIT_KIND;
         let recorded = table.report(caller.principal().as_str(), status, now);
-        if is_audit {
-            self.consensus.save_site_audits().await;
-        }
+        self.consensus.save_connectors().await;
         Ok(recorded)
     }
 
@@ -57,7 +54,7 @@ impl Authority {
         self.consensus.ensure_joined()?;
         let (table, now) = self.consensus.connectors();
         let is_removed = table.remove(name, owner, now);
-        self.consensus.save_site_audits().await;
+        self.consensus.save_connectors().await;
         Ok(is_removed)
     }
 

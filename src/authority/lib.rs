@@ -493,6 +493,7 @@ impl Authority {
 
     /// Returns the key used to encrypt new evidence, waiting until the key has been replicated.
     pub async fn sealer(&self, deadline: Instant) -> Result<Sealer, Unavailable> {
+        self.consensus.ensure_sealing_key()?;
         tokio::select! {
             biased;
             sealer = self.consensus.sealer(deadline) => sealer,

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use refrain_client::Client;
-use refrain_command::CommandError;
+use refrain_command::{CommandError, exit};
 use refrain_domain::{Detail, Event};
 use refrain_proto::v1::{BackupPart, ExportEvidenceKeysRequest};
 use tonic::Code;
@@ -29,7 +29,11 @@ pub struct MissingKeys {
     pub count: u64,
     /// A message for the operator that explains the cause or the fix.
     pub advice: &'static str,
+    /// The exit status of the backup.
+    pub status: u8,
 }
+
+pub const NOT_PERMITTED: &str = "grant the `evidence` permission in addition to `backup`";
 
 #[derive(Default)]
 pub struct EvidenceKeyWriter {
@@ -43,6 +47,8 @@ pub struct EvidenceKeyWriter {
     /// Revision of the audit event that the cluster recorded for this process's key exports.
     recorded_at: u64,
     pub missing: Option<MissingKeys>,
+    /// Whether the last export lacked keys that were erased after the last received event.
+    pub is_ahead: bool,
 }
 
 impl EvidenceKeyWriter {
@@ -89,32 +95,32 @@ impl EvidenceKeyWriter {
         let mut valid = archive.segments(KEYS);
         valid.retain(|(_, object)| !object.erased);
         let stored: u64 = valid.iter().map(|(_, object)| object.keys).sum();
-        let (count, advice) = match self.export(client, archive, valid, revision, retry).await? {
-            Ok(unavailable) => (
-                unavailable,
-                "no reachable node has the missing evidence keys; see `refrain cluster status`",
-            ),
-            Err(advice) => {
-                // The cluster rejected the key export, so segments that contain keys for erased
-                // evidence cannot be rewritten without those keys. The erasure must still take
-                // effect, so delete the segments entirely.
-                let mut keep: BTreeSet<String> = archive.names(KEYS).into_iter().collect();
-                keep.retain(|name| {
-                    !archive.index.objects.get(name).is_some_and(|object| object.erased)
-                });
-                archive.sweep(KEYS, &keep).await?;
-                (self.live.saturating_sub(stored), advice)
-            }
+        let exported = self.export(client, archive, valid, revision, retry).await?;
+        let (count, advice, status) = if let Some((found, unavailable)) = exported {
+            self.is_ahead = found < self.live;
+            let advice =
+                "no reachable node has the missing evidence keys; see `refrain cluster status`";
+            (unavailable, advice, exit::DATA)
+        } else {
+            // The cluster rejected the key export, so segments that contain keys for erased
+            // evidence cannot be rewritten without those keys. The erasure must still take
+            // effect, so delete the segments entirely.
+            let mut keep: BTreeSet<String> = archive.names(KEYS).into_iter().collect();
+            keep.retain(|name| {
+                !archive.index.objects.get(name).is_some_and(|object| object.erased)
+            });
+            archive.sweep(KEYS, &keep).await?;
+            (self.live.saturating_sub(stored), NOT_PERMITTED, exit::REJECTED)
         };
-        self.missing = (count > 0).then_some(MissingKeys { count, advice });
+        self.missing = (count > 0).then_some(MissingKeys { count, advice, status });
         (self.outdated, self.added) = (false, 0);
         Ok(())
     }
 
     /// Exports the keys for every revision range that is not covered by a segment in `valid`.
     ///
-    /// Returns the number of keys that were unavailable. If the cluster rejects the export, returns
-    /// a message for the operator instead.
+    /// Returns the number of keys that the cluster knew of, and how many of those were unavailable.
+    /// Returns `None` if the caller may not export keys.
     async fn export(
         &mut self,
         client: &Client,
@@ -122,7 +128,7 @@ impl EvidenceKeyWriter {
         mut valid: Vec<(u64, ObjectInfo)>,
         revision: u64,
         retry: bool,
-    ) -> Result<Result<u64, &'static str>, CommandError> {
+    ) -> Result<Option<(u64, u64)>, CommandError> {
         valid.retain(|(_, object)| !retry || object.unavailable == 0);
         let mut merged = self.added;
         while let Some((_, object)) = valid.pop_if(|(_, object)| {
@@ -133,6 +139,7 @@ impl EvidenceKeyWriter {
             merged += object.keys;
         }
         let (mut keep, mut unavailable, mut next) = (BTreeSet::new(), 0, 1);
+        let mut found = 0;
         let mut valid = valid.into_iter().peekable();
         while next <= revision {
             // Skip segments that start before `next`. They have already been merged into an earlier
@@ -145,12 +152,11 @@ impl EvidenceKeyWriter {
                     from_revision: next,
                     to_revision: valid.peek().map_or(revision, |(first, _)| first - 1),
                     recorded_at: self.recorded_at,
+                    with_token_key: false,
                 };
                 let page = match client.export_evidence_keys(request).await {
                     Ok(page) => page,
-                    Err(error) if error.code() == Code::PermissionDenied => {
-                        return Ok(Err("grant the `evidence` permission in addition to `backup`"));
-                    }
+                    Err(error) if error.code() == Code::PermissionDenied => return Ok(None),
                     Err(error) => return Err(error.into()),
                 };
                 self.recorded_at = page.recorded_at;
@@ -158,6 +164,7 @@ impl EvidenceKeyWriter {
                     last: page.to_revision,
                     keys: page.keys.len() as u64,
                     unavailable: page.unavailable,
+                    abandoned: page.abandoned,
                     ..ObjectInfo::default()
                 };
                 if object.keys > 0 {
@@ -170,9 +177,10 @@ impl EvidenceKeyWriter {
                 keep.insert(segment(KEYS, next));
             }
             unavailable += object.unavailable;
+            found += object.keys + object.unavailable + object.abandoned;
             next = next.max(object.last) + 1;
         }
         archive.sweep(KEYS, &keep).await?;
-        Ok(Ok(unavailable))
+        Ok(Some((found, unavailable)))
     }
 }

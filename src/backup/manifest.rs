@@ -25,6 +25,9 @@ pub struct Manifest {
     pub cluster_id: String,
     /// Fingerprint of the token key, as 32 hex digits.
     pub key_fingerprint: String,
+    /// The encrypted token key in hex, if the node generated it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_key: Option<String>,
     /// Public keys (`age1...`) that the backup is encrypted to. Empty in manifests from older
     /// versions.
     #[serde(default)]
@@ -119,6 +122,8 @@ pub struct ObjectInfo {
     /// Number of evidence keys in the segment's revision range that are missing because the cluster
     /// could not export them.
     pub unavailable: u64,
+    /// Number of evidence keys in that range that the cluster has lost for good.
+    pub abandoned: u64,
     /// Whether the segment may still contain a key for evidence that has been erased. Such a
     /// segment must be rewritten or deleted.
     pub erased: bool,
@@ -127,6 +132,7 @@ pub struct ObjectInfo {
 impl Manifest {
     pub fn new(
         (cluster_id, key_fingerprint): (String, String),
+        token_key: Option<String>,
         recipients: BTreeSet<String>,
         written_at_ms: u64,
         (state, base): (StateInfo, Option<StateInfo>),
@@ -137,6 +143,7 @@ impl Manifest {
             base,
             cluster_id,
             key_fingerprint,
+            token_key,
             recipients,
             written_at_ms,
             state,

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use prost::Message as _;
 use refrain_base::redact;
 use refrain_command::{CommandError, exit};
-use refrain_domain::{DataKey, Detail, Event};
+use refrain_config::Secret;
+use refrain_domain::{DataKey, Detail, Event, TokenKey};
 use refrain_proof::{
     merkle::Peaks,
     tiles::{entry_hash, is_marker},
@@ -73,6 +74,22 @@ fn replaced() -> CommandError {
 }
 
 impl BackupReader {
+    /// Returns the token key, if the node generated it.
+    pub fn token_key(&self) -> Result<Option<Secret>, CommandError> {
+        let Some(encrypted) = &self.manifest.token_key else {
+            return Ok(None);
+        };
+        let invalid = || damaged("the token key in the manifest is invalid");
+        let encrypted = hex::decode(encrypted).map_err(|_| invalid())?;
+        let key = Zeroizing::new(self.key.decrypt("the token key", &encrypted)?);
+        let key = Secret::new(key[..].try_into().map_err(|_| invalid())?);
+        if self.is_token_key(&key) { Ok(Some(key)) } else { Err(invalid()) }
+    }
+
+    pub fn is_token_key(&self, key: &Secret) -> bool {
+        hex::encode(TokenKey::new(*key.expose()).fingerprint().0) == self.manifest.key_fingerprint
+    }
+
     async fn part(&self, name: &str) -> Result<Option<BackupPart>, CommandError> {
         let Some(ciphertext) = self.location.get(name).await? else {
             return Ok(None);

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use refrain_base::clock::{Clock as _, Entropy as _, Millis, SystemClock, SystemEntropy};
 use refrain_command::CommandError;
-use refrain_config::SecretSource;
-use refrain_domain::{Detail, Event, EventId, EventKind, Rejection, Rewind, State, TokenKey};
+use refrain_config::{Secret, SecretSource};
+use refrain_domain::{Detail, Event, EventId, EventKind, Rejection, Rewind, State};
 use refrain_formats::labels::rfc3339;
 use refrain_proto::v1::StoredEvent;
 use refrain_server::{RestoreWriter, StoredState};
@@ -20,8 +20,9 @@ pub struct RestoreOptions {
     pub source: BackupSource,
     /// Data directory to create.
     pub data: PathBuf,
-    /// File that contains the original cluster's token key.
-    pub token_key_file: PathBuf,
+    /// File that contains the original cluster's token key. Without one, the key in the backup is
+    /// written to the data directory.
+    pub token_key_file: Option<PathBuf>,
     /// Restore point. Only the restrictive parts of later events, such as opt-outs, are replayed.
     pub until: Option<RestorePoint>,
     /// Whether to discard all events after the restore point, except for erasures.
@@ -121,7 +122,7 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Command
     let usage_error = |error: anyhow::Error| CommandError::usage(format!("{error:#}"));
     RestoreWriter::check(&options.data).map_err(usage_error)?;
     let (reader, stored) = options.source.open().await?;
-    options.check_token_key(&reader)?;
+    let token_key = options.token_key_to_store(&reader)?;
     let until = match options.until {
         Some(point) => point.revision(&reader).await?,
         None => u64::MAX,
@@ -158,7 +159,7 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Command
     // Damaged key segments are not fatal. Some consent evidence becomes unreadable, but the
     // opt-outs must still be restored.
     let (keys, damaged_keys) = reader.evidence_keys().await?;
-    let cluster = rebuilder.restoring.finish(state, until, &keys);
+    let cluster = rebuilder.restoring.finish(state, until, &keys, token_key.as_ref());
     let cluster = cluster.map_err(|error| restore_error(&error))?;
     Ok(RestoreSummary {
         until_revision: until,
@@ -173,14 +174,20 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Command
 }
 
 impl RestoreOptions {
-    fn check_token_key(&self, reader: &BackupReader) -> Result<(), CommandError> {
-        let key = SecretSource::File(self.token_key_file.clone()).resolve(&SystemEntropy);
-        let key = key.map_err(|error| CommandError::usage(error.to_string()))?;
-        let fingerprint = TokenKey::new(*key.expose()).fingerprint();
-        if hex::encode(fingerprint.0) == reader.manifest.key_fingerprint {
-            return Ok(());
+    /// Returns the backup's token key, or `None` if the operator has supplied the right one.
+    fn token_key_to_store(&self, reader: &BackupReader) -> Result<Option<Secret>, CommandError> {
+        let Some(path) = &self.token_key_file else {
+            let missing = || {
+                CommandError::usage("the backup does not contain the token key")
+                    .advise("set --token-key-file to the key that the original nodes used")
+            };
+            return reader.token_key()?.ok_or_else(missing).map(Some);
+        };
+        let key = SecretSource::File(path.clone()).resolve(&SystemEntropy);
+        if reader.is_token_key(&key.map_err(|error| CommandError::usage(error.to_string()))?) {
+            return Ok(None);
         }
-        let path = self.token_key_file.display();
+        let path = path.display();
         Err(CommandError::usage(format!(
             "{path} is not the token key of the cluster that was backed \
                  up"

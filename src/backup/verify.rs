@@ -1,6 +1,6 @@
 //! Offline verification of a backup.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use refrain_command::CommandError;
 use refrain_domain::Evidence;
@@ -16,6 +16,9 @@ pub struct VerifiedBackup {
     /// Number of opt-ins whose evidence cannot be decrypted because its key is missing from the
     /// backup. Excludes erased evidence.
     pub missing_keys: u64,
+    /// The number of those whose keys the cluster had already lost for good.
+    pub abandoned_keys: u64,
+    pub has_token_key: bool,
 }
 
 /// Verifies a backup without contacting a cluster.
@@ -29,7 +32,12 @@ pub async fn verify(
     source: &BackupSource,
     keys_file: Option<&Path>,
 ) -> Result<VerifiedBackup, CommandError> {
-    let (reader, _) = source.open().await?;
+    let (reader, latest) = source.open().await?;
+    let abandoned: BTreeSet<_> = (latest.0.evidence_keys(0))
+        .filter_map(|(revision, key)| latest.0.is_abandoned(key.under).then_some(revision))
+        .collect();
+    drop(latest);
+    let has_token_key = reader.token_key()?.is_some();
     let state_revision = reader.manifest.state.revision;
     let mut state = reader.base().await?;
     let start = state.0.revision();
@@ -62,9 +70,9 @@ pub async fn verify(
     });
     replayed.await?;
     let journal = &reader.manifest.journal;
-    let with_evidence = state.0.evidence_keys(0);
-    let missing_keys =
-        with_evidence.filter(|(revision, _)| !keys.contains_key(revision)).count() as u64;
+    let with_evidence = state.0.evidence_keys(0).map(|(revision, _)| revision);
+    let missing: BTreeSet<_> =
+        with_evidence.filter(|revision| !keys.contains_key(revision)).collect();
     let keys = match keys_file {
         Some(path) => read_trusted_keys(path)?,
         None => state.journal_keys(),
@@ -91,7 +99,9 @@ pub async fn verify(
     Ok(VerifiedBackup {
         cluster_id: reader.manifest.cluster_id,
         revision: journal.revision,
-        missing_keys,
+        missing_keys: missing.len() as u64,
+        abandoned_keys: missing.intersection(&abandoned).count() as u64,
+        has_token_key,
     })
 }
 

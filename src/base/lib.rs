@@ -24,3 +24,6 @@ pub const SITE_AUDIT_KIND: &str = "site-audit";
 
 /// A node's response to a plaintext connection on a TLS port. Clients match this text.
 pub const TLS_REQUIRED: &str = "this port requires TLS: use https://";
+
+/// The header with which the CLI reports that its user has chosen no namespace.
+pub const IMPLICIT_NAMESPACE_HEADER: &str = "refrain-implicit-namespace";

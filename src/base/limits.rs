@@ -194,6 +194,8 @@ pub const MAX_FORMER_NAMES: usize = 16;
 pub const MAX_NAMES_PER_PURPOSE: usize = 32;
 /// Maximum number of entries in a purpose's `also_denied_by`. Error: `PURPOSE_INVALID`.
 pub const MAX_ALSO_DENIED_BY: usize = 16;
+/// Number of replaced consent texts that a purpose remembers.
+pub const MAX_EARLIER_TEXTS: usize = 16;
 /// Maximum size of the transitive closure of a purpose's `also_denied_by`. Error:
 /// `TOO_MANY_DENYING`.
 pub const MAX_ALSO_DENIED_BY_TRANSITIVE: usize = 64;

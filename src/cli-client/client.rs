@@ -64,6 +64,10 @@ pub struct ClientArgs {
     #[arg(skip)]
     pub is_cluster_wide: bool,
 
+    /// Whether the command concerns the people of one namespace, and so must not guess it.
+    #[arg(skip)]
+    pub needs_namespace: bool,
+
     /// Whether to keep retrying connections until the request deadline. True if the user set a
     /// timeout explicitly.
     #[arg(skip)]
@@ -118,7 +122,7 @@ pub struct ClientArgs {
     )]
     pub cert_file: Option<PathBuf>,
 
-    /// Namespace (tenant) to use [default: `default`]
+    /// Namespace (tenant) to use [default: `default`, unless only other namespaces are in use]
     #[arg(long, global = true, env = "REFRAIN_NAMESPACE", value_name = "NAME")]
     pub namespace: Option<String>,
 }
@@ -341,6 +345,9 @@ impl ClientArgs {
             .deadline(self.timeout)
             .connect_timeout(self.timeout.min(Duration::from_secs(2)))
             .authorities(authorities)
+            .implicit_namespace(
+                self.needs_namespace && self.namespace.as_ref().is_none_or(String::is_empty),
+            )
             .namespace(self.namespace.clone().unwrap_or_default());
         if let Some((chain, key)) = identity {
             builder = builder.certificate(chain, key);

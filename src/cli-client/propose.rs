@@ -4,7 +4,7 @@ use clap::Args;
 use refrain_formats::labels;
 use refrain_proto::v1::{PendingChange, ProposeChangeRequest, pending_change::Change};
 
-use super::{CommandResult, RequestArgs, Session, json};
+use super::{CommandResult, RequestArgs, Session, group_digits, json};
 
 /// Flags for changes that may require approval by a second principal.
 #[derive(Debug, Args)]
@@ -30,11 +30,17 @@ impl ProposeArgs {
             change: Some(PendingChange { change: Some(change.clone()) }),
         };
         let response = session.client.propose_change(request).await?;
-        let mut lines = labels::change_effect(&change, response.unlink_effect.as_ref());
-        lines.push(format!(
-            "proposed; another principal must approve the change:\n  refrain changes approve {}",
-            response.change_id
-        ));
+        let effect = response.unlink_effect.as_ref();
+        let mut lines = labels::change_effect(&change, effect);
+        if response.applied {
+            lines = lines.iter().map(|line| labels::as_applied(line)).collect();
+        }
+        lines.push(if response.applied {
+            format!("applied, revision {}", group_digits(response.revision))
+        } else {
+            let id = &response.change_id;
+            format!("proposed; another principal must approve the change:\n  refrain changes approve {id}")
+        });
         session.output.show(lines.join("\n"), json(&response))
     }
 }

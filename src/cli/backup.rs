@@ -17,16 +17,17 @@ const LAST_UPDATE_TIMEOUT: Duration = Duration::from_secs(20);
 
 const ABOUT: &str = "Back up a running cluster\n\nA backup contains every event and the state at \
     the latest revision. The backup is encrypted with the recipients' public keys and verified as \
-    it is written. Later backups to the same location are incremental.\n\nThe token key is not \
-    included. Store it separately, because the backup cannot be restored without it.\n\nThis \
-    command requires the `backup` permission and uses as much memory as a node. The keys that \
-    decrypt opt-in evidence are included only if you also have the `evidence` permission.";
+    it is written. Later backups to the same location are incremental.\n\nA token key that the \
+    node generated is included. One that you supplied is not, so store it separately.\n\nThis \
+    command requires the `backup` and `evidence` permissions, and uses as much memory as a node. If \
+    a restore would lack a key, the command saves the opt-outs and then fails.";
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
     /// Verify the integrity of a backup offline
     ///
-    /// Decrypts the backup and recomputes the journal's Merkle root and the state hash.
+    /// Decrypts the backup and recomputes the journal's Merkle root and the state hash. Fails if
+    /// evidence keys are missing.
     Verify(VerifyArgs),
     /// Generate a backup key and print its recipient (public key)
     Key {
@@ -114,7 +115,14 @@ impl BackupArgs {
 
 fn show_progress(progress: Progress, output: &Output) -> Result<(), CommandError> {
     match progress {
-        Progress::BackedUp { cluster_id, revision, new_events, repaired, missing_keys } => {
+        Progress::BackedUp {
+            cluster_id,
+            revision,
+            new_events,
+            repaired,
+            missing_keys,
+            supplied_token_key,
+        } => {
             let text = format!(
                 "backed up {}, up to revision {}",
                 pluralize(new_events, "new event"),
@@ -125,14 +133,20 @@ fn show_progress(progress: Progress, output: &Output) -> Result<(), CommandError
                 "new_events": new_events,
                 "cluster_id": cluster_id,
                 "repaired": repaired,
-                "missing_evidence_keys": missing_keys.as_ref().map_or(0, |missing| missing.count),
+                "missing_evidence_keys": missing_keys,
+                "supplied_token_key": supplied_token_key,
             });
             output.show(text, json)?;
             if !repaired.is_empty() {
                 show_progress(Progress::Repaired(repaired), output)?;
             }
-            if let Some(missing) = missing_keys {
-                show_progress(Progress::KeysMissing(missing), output)?;
+            if let Some(source) = supplied_token_key {
+                // A node of the previous release does not name its key.
+                let source = if source.is_empty() { "the nodes' token key file" } else { &source };
+                output.note(format!(
+                    "note: a restore also needs the token key, which is not in the backup; keep a \
+                     copy of {source}"
+                ));
             }
         }
         Progress::Repaired(names) => {
@@ -152,9 +166,7 @@ fn show_progress(progress: Progress, output: &Output) -> Result<(), CommandError
              cluster status` shows no pending erasure, back up to a new destination and delete \
              this one",
         ),
-        Progress::KeysMissing(missing) => {
-            output.note(format!("{}\n  {}", missing_keys(missing.count), missing.advice));
-        }
+        Progress::Incomplete(failure) => output.note(failure.text()),
         Progress::Interrupted(failure) => {
             let error = failure.text();
             output.note(format!(
@@ -173,7 +185,7 @@ fn show_progress(progress: Progress, output: &Output) -> Result<(), CommandError
 fn missing_keys(count: u64) -> String {
     let opt_ins = pluralize(count, "opt-in");
     format!(
-        "warning: evidence keys are missing for {opt_ins}, so the affected evidence will be \
+        "evidence keys are missing for {opt_ins}, so the affected evidence will be \
          unreadable after a restore"
     )
 }
@@ -218,15 +230,25 @@ impl VerifyArgs {
             "verified the backup of cluster {cluster} up to revision {}",
             group_digits(revision)
         );
-        if verified.missing_keys > 0 {
-            output.note(missing_keys(verified.missing_keys));
+        if !verified.has_token_key {
+            output.note("note: a restore also needs the token key, which is not in the backup");
         }
         let json = json!({
             "cluster_id": cluster,
             "revision": revision,
-            "missing_evidence_keys": verified.missing_keys
+            "missing_evidence_keys": verified.missing_keys,
+            "has_token_key": verified.has_token_key,
         });
-        output.show(text, json)
+        output.show(text, json)?;
+        if verified.missing_keys > verified.abandoned_keys {
+            return Err(CommandError::data(missing_keys(verified.missing_keys)).advise(
+                "run `refrain backup` again, with the `backup` and `evidence` permissions",
+            ));
+        }
+        if verified.missing_keys > 0 {
+            output.note(format!("warning: {}", missing_keys(verified.missing_keys)));
+        }
+        Ok(exit::OK)
     }
 }
 
@@ -249,9 +271,9 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
 
-    /// File containing the original cluster's token key, which backups do not include
+    /// File containing the original cluster's token key; required unless the node generated it
     #[arg(long, value_name = "FILE")]
-    token_key_file: PathBuf,
+    token_key_file: Option<PathBuf>,
 
     /// Restore to this revision or point in time
     ///
@@ -292,10 +314,12 @@ impl RestoreArgs {
             output.note(failure.text());
         }
         if restored.missing_keys > 0 {
-            output.note(missing_keys(restored.missing_keys));
+            output.note(format!("warning: {}", missing_keys(restored.missing_keys)));
         }
         let (opt_outs, erasures) = (restored.replayed_opt_outs, restored.replayed_erasures);
-        let (data, key) = (options.data.display(), options.token_key_file.display());
+        let data = options.data.display();
+        let key = (options.token_key_file.as_ref())
+            .map_or_default(|path| format!(" --token-key-file {}", path.display()));
         let retained = match options.until {
             Some(_) => format!(
                 "preserved {} and {} that were recorded after the restore point\n",
@@ -311,10 +335,10 @@ impl RestoreArgs {
         };
         let text = format!(
             "restored up to revision {}; the new cluster ID is {}\n{retained}start the node: \
-             refrain serve --data {data} --token-key-file {key}\nif the old cluster had a link key \
+             refrain serve --data {data}{key}\nif the old cluster had a link key \
              or a peer key, add --link-key-file and --peer-key-file, or the links in sent emails \
-             will fail\nan old node's data directory may contain opt-outs that the backup lacks; \
-             before you delete the directory, copy those opt-outs to the new cluster: refrain \
+             will fail\nan old node's data directory may contain opt-outs and erasures that the backup lacks; \
+             before you delete the directory, copy them to the new cluster: refrain \
              cluster bring-in OLD_DATA_DIRECTORY{caveat}\nthen add more nodes and back up \
              the new cluster",
             group_digits(restored.until_revision),

@@ -266,6 +266,12 @@ impl Cli {
                         | ClientCommand::Namespace(_)
                         | ClientCommand::Purpose(_)
                 );
+                client.needs_namespace = command.needs_namespace();
+                if let ClientCommand::Purpose(purpose) = &*command
+                    && on_command_line("namespace")
+                {
+                    purpose.reject_namespace()?;
+                }
                 let resolved = client.resolve(on_command_line);
                 let result = resolved.and_then(|()| {
                     let run = async {
@@ -312,6 +318,53 @@ impl Cli {
 }
 
 impl ClientCommand {
+    /// Returns whether the command reads or changes the people of one namespace.
+    fn needs_namespace(&self) -> bool {
+        match self {
+            Self::Check(_)
+            | Self::OptOut(_)
+            | Self::OptIn(_)
+            | Self::Preferences(_)
+            | Self::History(_)
+            | Self::Identifiers(_)
+            | Self::Import(_)
+            | Self::Imports
+            | Self::Scrub(_)
+            | Self::Migrate(_)
+            | Self::Drop(_)
+            | Self::Relay(_)
+            | Self::Evidence(_)
+            | Self::Erase(_)
+            | Self::Link(_)
+            | Self::PageLink(_)
+            | Self::Report(_)
+            | Self::Processing(_) => true,
+            Self::Override(command) => matches!(command, overrides::OverrideCommand::Propose(_)),
+            // A gate forwards requests that name their own namespace, as does a stamp.
+            Self::Gate(_)
+            | Self::Stamp(_)
+            | Self::Watch(_)
+            | Self::Gates(_)
+            | Self::Purpose(_)
+            | Self::Namespace(_)
+            | Self::Apply(_)
+            | Self::Schema(_)
+            | Self::Services
+            | Self::Changes(_)
+            | Self::Violations(_)
+            | Self::Score(_)
+            | Self::Anomalies(_)
+            | Self::Statistics(_)
+            | Self::Receipt(_)
+            | Self::Journal(_)
+            | Self::Cluster(_)
+            | Self::Health(_)
+            | Self::Doctor(_)
+            | Self::Probe(_)
+            | Self::Bench(_) => false,
+        }
+    }
+
     fn run(self, session: &Session) -> CommandFuture<'_> {
         match self {
             Self::Check(args) => args.run(session).boxed_local(),

@@ -33,6 +33,7 @@ pub struct ClientBuilder {
     attempt_timeout: Option<Duration>,
     combine_checks: bool,
     headers: Result<Headers, Error>,
+    is_namespace_implicit: bool,
     connect_options: ConnectOptions,
     settings: Settings,
 }
@@ -45,6 +46,7 @@ impl Default for ClientBuilder {
             attempt_timeout: None,
             combine_checks: false,
             headers: Ok(Headers::default()),
+            is_namespace_implicit: false,
             connect_options: ConnectOptions {
                 connector: Connector::tcp(),
                 trust: Trust::default(),
@@ -200,6 +202,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Makes calls fail with `NAMESPACE_REQUIRED` if `default` is unused although others are not.
+    #[doc(hidden)]
+    pub fn implicit_namespace(mut self, is_implicit: bool) -> Self {
+        self.is_namespace_implicit = is_implicit;
+        self
+    }
+
     /// Sets the namespace for requests that do not specify one. If it is unset, the server uses
     /// `default`.
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
@@ -274,7 +283,9 @@ impl ClientBuilder {
         ] {
             *duration = (*duration).min(WAIT_MAX);
         }
-        let endpoints = Endpoints::new(&self.endpoints, &connect_options, &self.headers?)?;
+        let mut headers = self.headers?;
+        headers.is_namespace_implicit = self.is_namespace_implicit;
+        let endpoints = Endpoints::new(&self.endpoints, &connect_options, &headers)?;
         let deadline = settings.timeouts.call;
         settings.timeouts.attempt = match self.attempt_timeout {
             Some(timeout) => timeout.min(deadline),

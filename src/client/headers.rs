@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use refrain_base::{ignore_poison, redact};
+use refrain_base::{IMPLICIT_NAMESPACE_HEADER, ignore_poison, redact};
 use tokio::time::Instant;
 use tonic::{
     Request, Status,
@@ -22,6 +22,7 @@ use crate::limits::TOKEN_RELOAD_INTERVAL;
 pub(super) struct Headers {
     authorization: Option<MetadataValue<Ascii>>,
     file: Option<Arc<TokenFile>>,
+    pub(super) is_namespace_implicit: bool,
 }
 
 /// A file that contains a rotating access token.
@@ -56,7 +57,7 @@ impl Headers {
     /// Reads the access token from a file that is reloaded periodically.
     pub(super) fn with_token_file(path: PathBuf) -> Result<Self, Error> {
         let last = Mutex::new((Instant::now(), TokenFile::read(&path)?));
-        Ok(Self { authorization: None, file: Some(Arc::new(TokenFile { path, last })) })
+        Ok(Self { file: Some(Arc::new(TokenFile { path, last })), ..Self::default() })
     }
 
     pub(super) fn with_token(token: &str) -> Result<Self, Error> {
@@ -70,7 +71,7 @@ impl Headers {
         };
         // Keeps the token out of logs and out of the HPACK dynamic table.
         value.set_sensitive(true);
-        Ok(Self { authorization: Some(value), file: None })
+        Ok(Self { authorization: Some(value), ..Self::default() })
     }
 }
 
@@ -79,6 +80,11 @@ impl Interceptor for Headers {
         let from_file = || self.file.as_ref()?.authorization();
         if let Some(value) = self.authorization.clone().or_else(from_file) {
             request.metadata_mut().insert("authorization", value);
+        }
+        if self.is_namespace_implicit {
+            request
+                .metadata_mut()
+                .insert(IMPLICIT_NAMESPACE_HEADER, MetadataValue::from_static("1"));
         }
         #[cfg(any(feature = "opentelemetry", test))]
         trace::inject(request.metadata_mut().as_mut());

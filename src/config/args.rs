@@ -80,6 +80,17 @@ pub struct ServeArgs {
     )]
     pub insecure: Option<String>,
 
+    /// Allow unencrypted client connections on non-loopback addresses, but still authenticate every
+    /// caller [default: false]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    pub allow_plaintext: Option<String>,
+
     /// If the data directory is empty, wait for `cluster init` or `cluster add` instead of forming
     /// a single-node cluster [default: false]
     #[arg(
@@ -90,6 +101,17 @@ pub struct ServeArgs {
         default_missing_value = "true"
     )]
     pub join: Option<String>,
+
+    /// Refuse to form a new cluster unless the peer key and the link key differ from the token key;
+    /// set by the container image and the systemd unit [default: false]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    pub separate_keys: Option<String>,
 
     /// File with the cluster's token key (64 hex digits). Alternatively, set `REFRAIN_TOKEN_KEY` to
     /// the key [default: `token.key` in the data directory, generated on first start unless --join
@@ -225,10 +247,10 @@ pub struct ServeArgs {
     #[arg(long, value_name = "DAYS")]
     pub stamp_key_days: Option<String>,
 
-    /// Accept the loss of log entries that this node cannot recover from other nodes, and resume
-    /// with the remaining data. Pass the number shown in the alarm in `cluster status`. The number
-    /// is specific to this incident, so the flag has no effect if data is lost again [default:
-    /// none]
+    /// Accept the loss of log entries or evidence that this node cannot recover from other nodes,
+    /// and resume with the remaining data. Pass the number shown in the alarm in `cluster status`.
+    /// The number is specific to this incident, so the flag has no effect if data is lost again
+    /// [default: none]
     #[arg(long, value_name = "NUMBER")]
     #[serde(skip)]
     pub accept_loss: Option<u64>,

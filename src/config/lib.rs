@@ -46,6 +46,7 @@ pub const DEFAULT_FILTER: &str = "info,openraft=warn,openraft::core::heartbeat=e
 
 /// The validated configuration of a node.
 #[derive(Debug, Clone, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// The data directory.
     pub data: PathBuf,
@@ -70,12 +71,16 @@ pub struct Config {
     pub advertise: Option<String>,
     /// The `host:port` that other nodes use to reach this node. Defaults to `peer_listen`.
     pub peer_advertise: Option<String>,
-    /// Whether unencrypted client connections are allowed on non-loopback addresses.
+    /// Like `allow_plaintext`, and a node without principals also trusts every caller.
     pub insecure: bool,
-    /// The principals that may call this node. If empty, all loopback callers are trusted.
+    /// Whether unencrypted client connections are allowed on non-loopback addresses.
+    pub allow_plaintext: bool,
+    /// The principals that may call this node. If empty, its own user and root are trusted.
     pub principals: Principals,
     /// Whether a new node waits to be added to a cluster instead of forming its own.
     pub join: bool,
+    /// Whether a new cluster needs a peer key and a link key that differ from the token key.
+    pub separate_keys: bool,
     /// The cluster's token key, which must be the same on every node.
     pub token_key: SecretSource,
     /// The file with the keys that nodes use to authenticate each other. If `None`, the token key
@@ -123,9 +128,9 @@ pub struct Config {
     /// Rotation interval of this node's stamp signing key, measured with the timestamps in the Raft
     /// log.
     pub stamp_key_life: Duration,
-    /// The value of `--accept-loss`, which lets a node resume operation after losing log entries.
-    /// The value identifies the incarnation (run) of the node in which the entries were lost. It
-    /// applies to a single restart, so it can be set only on the command line.
+    /// The value of `--accept-loss`, which lets a node resume operation after losing log entries or
+    /// wrapping keys. The value identifies the incident. It applies to a single restart, so it can
+    /// be set only on the command line.
     pub accept_loss: Option<u64>,
 }
 
@@ -194,8 +199,10 @@ impl Config {
             advertise: None,
             peer_advertise: None,
             insecure: false,
+            allow_plaintext: false,
             principals: Principals::default(),
             join: false,
+            separate_keys: false,
             token_key: SecretSource::Generated(data.join("token.key")),
             peer_key_file: None,
             link_key_file: None,
@@ -226,6 +233,10 @@ impl Config {
             stamp_key_life: Duration::from_hours(720),
             accept_loss: None,
         }
+    }
+
+    pub fn accepts_plaintext(&self) -> bool {
+        self.insecure || self.allow_plaintext
     }
 
     /// Loads the configuration without reading environment variables. Used to compare a

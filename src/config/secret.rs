@@ -17,6 +17,9 @@ pub(super) const EXPECTED: &str =
 /// The prefix of a key's checksum in a key file.
 const CHECKSUM_PREFIX: &str = "crc32c:";
 
+/// Precedes a generated sealing key that is useless without the token key.
+const SALT_PREFIX: &str = "salt ";
+
 /// Maximum number of keys in one file: the current key, plus older keys that other nodes may still
 /// use.
 const MAX_KEYS_PER_FILE: usize = 4;
@@ -86,21 +89,50 @@ pub enum SecretSource {
 }
 
 impl SecretSource {
+    /// Returns the path of the file, or the name of the variable.
+    pub fn name(&self) -> String {
+        match self {
+            Self::Inline(_) => "REFRAIN_TOKEN_KEY".to_owned(),
+            Self::File(path) | Self::Generated(path) => path.display().to_string(),
+        }
+    }
+
+    pub fn is_generated(&self) -> bool {
+        matches!(self, Self::Generated(_))
+    }
+
     /// Reads the secret, generating it first if necessary. Rejects a key file that is accessible to
     /// other users.
     pub fn resolve(&self, entropy: &dyn Entropy) -> Result<Secret, ConfigError> {
+        Ok(self.resolve_salt(entropy, false)?.0)
+    }
+
+    /// Like [`Self::resolve`], but also returns whether the file marks the secret as a salt. A
+    /// newly generated file does so if `generate_salt` is set.
+    pub fn resolve_salt(
+        &self,
+        entropy: &dyn Entropy,
+        generate_salt: bool,
+    ) -> Result<(Secret, bool), ConfigError> {
         match self {
-            Self::Inline(secret) => Ok(secret.clone()),
-            Self::File(path) => read(path).and_then(|found| {
-                found.ok_or_else(|| {
-                    let expected = "check the configured path";
-                    ConfigError::key_file(path, "file not found", expected)
-                })
+            Self::Inline(secret) => Ok((secret.clone(), false)),
+            Self::File(path) => read(path)?.ok_or_else(|| {
+                ConfigError::key_file(path, "file not found", "check the configured path")
             }),
             Self::Generated(path) => match read(path)? {
-                Some(secret) => Ok(secret),
-                None => generate(path, entropy),
+                Some(found) => Ok(found),
+                None => Ok((generate(path, entropy, generate_salt)?, generate_salt)),
             },
+        }
+    }
+
+    /// Writes a secret that was generated earlier, as during a restore.
+    pub fn store(&self, secret: &Secret) -> io::Result<()> {
+        match self {
+            Self::Generated(path) => write(path, secret, false),
+            Self::Inline(_) | Self::File(_) => {
+                Err(io::Error::other("the key is not a generated one"))
+            }
         }
     }
 }
@@ -145,15 +177,16 @@ fn parse_keys(text: &str) -> Result<Vec<Secret>, ParseSecretError> {
     Ok(keys)
 }
 
-/// Reads a single key. Returns `None` if the file does not exist.
-fn read(path: &Path) -> Result<Option<Secret>, ConfigError> {
+/// Reads a single key, and whether it is a salt. Returns `None` if the file does not exist.
+fn read(path: &Path) -> Result<Option<(Secret, bool)>, ConfigError> {
     let Some(text) = read_text(path)? else {
         return Ok(None);
     };
     // Report only the length of the text. An invalid key may be nearly correct, so it must not
     // appear in the message.
-    let (read, expected) = match Secret::parse(&text) {
-        Ok(secret) => return Ok(Some(secret)),
+    let salt = text.strip_prefix(SALT_PREFIX);
+    let (read, expected) = match Secret::parse(salt.unwrap_or(&text)) {
+        Ok(secret) => return Ok(Some((secret, salt.is_some()))),
         Err(ParseSecretError::Malformed) => {
             (format!("invalid contents ({} bytes)", text.len()), EXPECTED)
         }
@@ -192,10 +225,10 @@ fn read_text(path: &Path) -> Result<Option<Zeroizing<String>>, ConfigError> {
 
 /// Generates a secret and writes it durably to `path`. If the secret were used before the file is
 /// synced, a crash could lose the key and leave the data unreadable.
-fn generate(path: &Path, entropy: &dyn Entropy) -> Result<Secret, ConfigError> {
+fn generate(path: &Path, entropy: &dyn Entropy, is_salt: bool) -> Result<Secret, ConfigError> {
     let mut secret = Secret([0; 32]);
     entropy.fill(&mut secret.0);
-    write(path, &secret).map_err(|error| {
+    write(path, &secret, is_salt).map_err(|error| {
         ConfigError::key_file(
             path,
             format!("cannot be created: {error}"),
@@ -206,8 +239,10 @@ fn generate(path: &Path, entropy: &dyn Entropy) -> Result<Secret, ConfigError> {
     Ok(secret)
 }
 
-fn write(path: &Path, secret: &Secret) -> io::Result<()> {
+fn write(path: &Path, secret: &Secret, is_salt: bool) -> io::Result<()> {
     fs::create_dir_all(atomic_file::parent_dir(path))?;
-    let text = Zeroizing::new(format!("{}\n{}\n", hex::encode(secret.0), secret.checksum()));
+    let prefix = if is_salt { SALT_PREFIX } else { "" };
+    let text =
+        Zeroizing::new(format!("{prefix}{}\n{}\n", hex::encode(secret.0), secret.checksum()));
     atomic_file::write(path, 0o600, text.as_bytes())
 }

@@ -64,7 +64,9 @@ impl Config {
             advertised("advertise", &mut self.advertise).per_node(),
             advertised("peer_advertise", &mut self.peer_advertise).per_node(),
             boolean("insecure", &mut self.insecure),
+            boolean("allow_plaintext", &mut self.allow_plaintext),
             boolean("join", &mut self.join).per_node(),
+            boolean("separate_keys", &mut self.separate_keys).per_node(),
             key_file("token_key_file", &mut self.token_key).per_node(),
             optional_path("peer_key_file", &mut self.peer_key_file).per_node(),
             optional_path("link_key_file", &mut self.link_key_file).per_node(),
@@ -166,12 +168,8 @@ fn optional_path<'a>(name: &'static str, field: &'a mut Option<PathBuf>) -> Sett
 }
 
 fn key_file<'a>(name: &'static str, field: &'a mut SecretSource) -> SettingSpec<'a> {
-    let show = |source: &SecretSource| match source {
-        SecretSource::Inline(_) => "REFRAIN_TOKEN_KEY".to_owned(),
-        SecretSource::File(path) | SecretSource::Generated(path) => path.display().to_string(),
-    };
     let expected = "expected the path of a key file";
-    SettingSpec::new(name, field, expected, show, |text| {
+    SettingSpec::new(name, field, expected, SecretSource::name, |text| {
         Some(SecretSource::File(not_empty(text)?.into()))
     })
     .string_only()

@@ -53,11 +53,12 @@ impl Config {
                     secret::EXPECTED,
                 ),
             },
-            None if self.join && !has_file => layers.report(
+            None if self.join && !has_file && !self.data.join("token.key").exists() => layers.report(
                 "token_key_file",
                 "a joining node needs the token key of the existing cluster",
                 "copy `token.key` from a cluster member's data directory and point token_key_file \
-                 at the copy, or set REFRAIN_TOKEN_KEY to the key",
+                 at the copy, or set REFRAIN_TOKEN_KEY to the key. For a new cluster, create the \
+                 key with `openssl rand -hex 32`",
             ),
             None => {}
         }
@@ -112,7 +113,7 @@ impl Config {
             let Some(address) = address.filter(|address| !address.ip().is_loopback()) else {
                 continue;
             };
-            if self.tls_cert.is_none() && !self.insecure {
+            if self.tls_cert.is_none() && !self.accepts_plaintext() {
                 layers.report(
                     name,
                     format!(
@@ -120,8 +121,8 @@ impl Config {
                          access tokens and all other traffic would be unencrypted"
                     ),
                     "set tls_cert (`refrain cert` creates a certificate) or listen on 127.0.0.1. \
-                     On a trusted network, you can instead pass --insecure (or set \
-                     REFRAIN_INSECURE=true or `insecure = true`)",
+                     On a trusted network, you can instead set `allow_plaintext`, or `insecure` to \
+                     trust every caller too (--insecure, REFRAIN_INSECURE=true)",
                 );
             }
         }

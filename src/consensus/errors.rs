@@ -42,7 +42,7 @@ macro_rules! unavailable {
     };
 }
 
-unavailable! { 17:
+unavailable! { 18:
     NoQuorum = "NO_QUORUM", "a majority of the voters is unreachable";
     Starting = "STARTING", "the node is starting";
     Replaying = "REPLAYING", "the node is still catching up on the log";
@@ -62,6 +62,8 @@ unavailable! { 17:
          full";
     EvidenceKeyUnavailable = "SEALER_AWAY", "no reachable node has the key to decrypt this \
         consent evidence";
+    SealingKeyChanged = "SEALING_KEY_CHANGED", "the node cannot decrypt its earlier consent \
+        evidence, so it accepts no new evidence";
     StorageFailed = "STORAGE_FAILED", "the node's storage has failed";
     DiskStalled = "DISK_STALLED", "the node's disk has stopped completing writes";
 }
@@ -200,6 +202,11 @@ pub enum AdminError {
          everyone: run `refrain cluster status` against one of the other nodes"
     )]
     ClusterExists,
+    #[error(
+        "a new cluster needs a {key} key that differs from its token key: create one with `openssl \
+         rand -hex 32`, set `{key}_key_file` on every node, and restart the nodes"
+    )]
+    KeyShared { key: String },
 }
 
 impl AdminError {

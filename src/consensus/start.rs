@@ -69,7 +69,7 @@ impl Consensus {
         let (log, files) = (parts.log.clone(), parts.files.clone());
         let entropy = parts.entropy.clone();
         let node_id = parts.identity.node_id;
-        let (connectors, site_audit_file) = saved_reports::load_site_audits(&*files);
+        let (connectors, connector_file) = saved_reports::load_connectors(&*files);
         let backups = Backups::load(&*files);
         let stamp_keys = STAMPS.load_or_discard(&*files)?;
         let journal_keys = JOURNAL.load_or_discard(&*files)?;
@@ -148,7 +148,7 @@ impl Consensus {
             leases: watch::Sender::default(),
             usage: Usage::new(u64::from_be_bytes(incarnation)),
             violations: ViolationBuffer::new(u64::from_be_bytes(incarnation)),
-            site_audit_file,
+            connector_file,
             backups,
             connectors,
             report_store: Arc::new(report_store),

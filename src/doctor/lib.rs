@@ -115,22 +115,6 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
                 .to_owned(),
         ));
     }
-    if !nodes.is_empty() && nodes.iter().all(|node| node.journal_events < node.revision) {
-        findings.push(fix(
-            "no reachable node has the complete journal, so older events cannot be read: start the \
-             nodes that are down, or restore a backup if the journal was lost"
-                .to_owned(),
-        ));
-    }
-    if status.unreadable_evidence > 0 {
-        // Evidence that is lost cannot be recovered, so this must not fail every later run.
-        findings.push(note(format!(
-            "no reachable member can decrypt the consent evidence of {} of the opt-ins: start any \
-             members that are down, and restore the sealing key of any whose log reports a change; \
-             otherwise, the evidence is lost",
-            status.unreadable_evidence
-        )));
-    }
     findings.extend(rejected_links(&nodes));
     findings.extend(two_voters(status));
     findings.extend(clock_skew(&nodes).into_iter().map(note));

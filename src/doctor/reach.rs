@@ -8,29 +8,31 @@ impl TypeReport {
     /// Suggests the settings that a new family or namespace would have.
     pub fn reach_findings(&self) -> Vec<Finding> {
         let listed = &self.namespaces;
-        let mut texts = Vec::new();
+        let mut findings = Vec::new();
         for (name, settings) in listed.namespaces.iter().zip(&listed.settings) {
             if settings.family_purposes.is_empty()
                 && listed.settings.iter().any(|child| child.parent == *name)
             {
                 let purposes = settings.gpc_purposes.join(",");
-                texts.push(format!(
+                findings.push((Severity::Fix, format!(
                     "an opt-out of sale in one child of namespace {name} does not reach the others: \
                      run `refrain namespace configure {name} --family-purposes {purposes}`, or \
                      pass `none` if they are separate businesses"
-                ));
+                )));
             }
+            // The state does not record whether somebody chose this value.
             if !settings.devices_inherit() && self.has_unlinked_devices(name, settings) {
-                texts.push(format!(
+                findings.push((Severity::Note, format!(
                     "in namespace {name}, a person's opt-out of sale does not reach their devices: \
                      run `refrain namespace configure {name} --devices-inherit true`"
-                ));
+                )));
             }
         }
         if listed.spreading {
-            texts.push("earlier opt-outs are still being spread to related namespaces".to_owned());
+            let text = "earlier opt-outs are still being spread to related namespaces";
+            findings.push((Severity::Note, text.to_owned()));
         }
-        texts.into_iter().map(|text| (Severity::Note, text)).collect()
+        findings
     }
 
     fn has_unlinked_devices(&self, namespace: &str, settings: &NamespaceSettings) -> bool {

@@ -259,6 +259,9 @@ pub enum ChangeKind {
 pub struct Credential(pub [u8; 16]);
 
 impl Credential {
+    /// The fingerprint of a caller that has no credential.
+    pub const NONE: Self = Self([0; 16]);
+
     /// Derives the fingerprint from the SHA-256 hash of an access token.
     ///
     /// Proposals store fingerprints, so the derivation is part of the data format. Changing the
@@ -324,6 +327,9 @@ pub struct Basis {
     pub previous: Option<Box<ProposedChange>>,
     /// See [`Propose`].
     pub reason: String,
+    /// The people whom the reason may describe: the change's subjects, and the identifiers that
+    /// were linked to them at the time.
+    pub people: Vec<SubjectToken>,
 }
 
 /// A proposed change that is awaiting approval.
@@ -367,6 +373,30 @@ impl SchemaFloor {
 }
 
 impl ProposedChange {
+    /// Returns whether the caller of a node without principals needs no approver. Such a change
+    /// only ends opt-outs of individual people, whom that caller can opt in anyway.
+    pub fn is_open_to_sole_operator(&self) -> bool {
+        match self {
+            Self::Unlink(_) | Self::UndoImport(_) => true,
+            Self::Override(_) | Self::Purpose(_) | Self::SchemaFloor(_) | Self::Settings(_) => {
+                false
+            }
+        }
+    }
+
+    /// Returns the namespace and the tokens of a change that concerns one person.
+    pub fn subjects(&self) -> Option<(&Namespace, &[SubjectToken])> {
+        match self {
+            Self::Override(terms) => {
+                Some((&terms.namespace, std::slice::from_ref(terms.subject.as_ref()?)))
+            }
+            Self::Unlink(unlink) => Some((&unlink.namespace, &unlink.tokens)),
+            Self::Purpose(_) | Self::SchemaFloor(_) | Self::Settings(_) | Self::UndoImport(_) => {
+                None
+            }
+        }
+    }
+
     /// Returns the parent that a change of settings names.
     pub fn parent(&self) -> Option<&Parent> {
         match self {

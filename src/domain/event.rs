@@ -310,7 +310,16 @@ impl Event {
             },
             _ => [&[], &[]],
         };
-        self.subjects().chain(proposed.into_iter().flatten()).map(|subject| subject.token)
+        let people = self.basis.iter().flat_map(|basis| &basis.people);
+        self.subjects()
+            .chain(proposed.into_iter().flatten())
+            .chain(people)
+            .map(|subject| subject.token)
+    }
+
+    /// Returns whether the event can contain free text.
+    pub fn has_reason(&self) -> bool {
+        matches!(self.detail, Detail::Proposed(_) | Detail::EvidenceRead(_))
     }
 
     pub fn is_bounce(&self) -> bool {

@@ -151,6 +151,12 @@ impl SealingKey {
         }
     }
 
+    /// Derives a sealing key from a salt in the data directory and a token key outside it, so that
+    /// a copy of the directory cannot decrypt evidence.
+    pub fn from_salt(salt: &[u8; 32], token_key: &TokenKey) -> Self {
+        Self::new(&derive(&token_key.derive(b"refrain sealing key"), salt))
+    }
+
     /// Derives the digest key from the cluster's token key, so that all nodes compute the same
     /// digest for the same evidence.
     #[must_use]

@@ -124,6 +124,15 @@ features! {
     IdSpellings = 19,
     /// An erasure covers one customer, also if a number or an account ID leads to another.
     OneCustomer = 19,
+
+    /// The caller of a node without principals can undo an import, unlink and mark on its own.
+    SoleOperator = 20,
+    /// A consent counts whenever the version of its consent text is the current one.
+    ConsentVersions = 20,
+    /// An erasure can cover a customer's own linked identifiers and devices.
+    WholePerson = 20,
+    /// An erasure also removes the reasons of changes that were proposed for the person.
+    ErasedReasons = 20,
 }
 
 /// The highest feature level that this build supports.

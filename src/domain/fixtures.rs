@@ -50,6 +50,7 @@ pub fn purpose(text: &str) -> Purpose {
         regions: Vec::new(),
         consent_text: String::new(),
         consent_since: 0,
+        earlier_texts: Vec::new(),
         deciding_type: None,
     }
 }
@@ -246,6 +247,7 @@ impl StateHarness {
             counts: None,
             other_identifiers: 0,
             several_accounts: false,
+            whole_person: false,
         }
     }
 

@@ -63,6 +63,12 @@ impl RequestId {
         Self(EventId::new(at, random).0)
     }
 
+    /// Returns the ID for a second command of the same request.
+    #[must_use]
+    pub fn follow_up(self) -> Self {
+        Self(EventId(self.0).derive(0).0)
+    }
+
     /// Parses a `UUIDv7` in any standard text format.
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         let uuid = Uuid::try_parse(text)

@@ -264,6 +264,11 @@ impl Principal {
         RESERVED.contains(&self.as_str())
     }
 
+    /// Returns whether this is the caller of a node without principals.
+    pub fn is_sole_operator(&self) -> bool {
+        matches!(self.as_str(), "local" | "anonymous")
+    }
+
     /// Returns the principal for commands that the cluster issues itself.
     pub fn cluster() -> Self {
         Self("cluster".into())

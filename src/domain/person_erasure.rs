@@ -29,6 +29,8 @@ pub struct ErasePerson {
     pub other_identifiers: u32,
     /// Whether the erasure may reach accounts that it does not name.
     pub several_accounts: bool,
+    /// Whether the linked identifiers and devices that only this customer uses are erased too.
+    pub whole_person: bool,
 }
 
 /// Records the opt-outs of devices again, so that a watcher that replays the journal still finds

@@ -43,14 +43,34 @@ pub struct Purpose {
     /// The version of the current consent text, or empty if none is set.
     pub consent_text: String,
     /// The revision at which the consent text last changed, or 0 if it has never changed. Opt-ins
-    /// from before this revision are no longer valid.
+    /// from before this revision count only if `earlier_texts` shows that they had the same text.
     pub consent_since: Revision,
+    /// The most recently replaced consent texts, oldest first.
+    pub earlier_texts: Vec<EarlierText>,
     /// The type of the identifier that receives the message. `None` inherits the parent's type, and
     /// [`IdentifierType::NONE`] stops that.
     pub deciding_type: Option<IdentifierType>,
 }
 
+/// A consent text that was current for the opt-ins in `after + 1..=until`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EarlierText {
+    pub text: String,
+    pub after: Revision,
+    pub until: Revision,
+}
+
 impl Purpose {
+    /// Returns whether an opt-in at `revision` was given to another version of the consent text.
+    pub fn outdates(&self, revision: Revision) -> bool {
+        let had_this_text = |earlier: &EarlierText| {
+            earlier.text == self.consent_text
+                && earlier.after < revision
+                && revision <= earlier.until
+        };
+        revision <= self.consent_since && !self.earlier_texts.iter().any(had_this_text)
+    }
+
     /// Validates the purpose, using only the checks that do not depend on the registry.
     pub fn validate(&self) -> Result<(), Rejection> {
         let Self {
@@ -66,6 +86,7 @@ impl Purpose {
             regions,
             consent_text,
             consent_since,
+            earlier_texts,
             deciding_type,
             default_deny: _,
         } = self;
@@ -79,6 +100,7 @@ impl Purpose {
             || *since_at != Millis(0)
             || *removed
             || *consent_since != 0
+            || !earlier_texts.is_empty()
             || !former_names.is_empty()
         {
             "the schema version, last-changed date and former names are set by the server; omit \
@@ -228,6 +250,7 @@ pub fn default_purposes() -> Vec<Purpose> {
             regions: Vec::new(),
             consent_text: String::new(),
             consent_since: 0,
+            earlier_texts: Vec::new(),
             deciding_type: usual_deciding_type(name),
         })
     };

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use hashbrown::HashMap;
 
 use super::ids::{Millis, Revision};
-use super::names::{IdentifierType, PurposeName};
-use super::purpose::Purpose;
+use super::names::{IdentifierType, Principal, PurposeName};
+use super::purpose::{EarlierText, Purpose};
 use super::rejection::Rejection;
 use crate::limits;
 
@@ -44,6 +44,32 @@ pub struct PurposePlan {
     /// Whether the change would allow processing that is currently denied. Such a change requires
     /// two-person approval.
     pub(crate) widens: bool,
+    /// Whether the change returns to an earlier consent text, whose consents then count again.
+    pub(crate) revives_consents: bool,
+}
+
+impl PurposePlan {
+    /// Returns whether `principal` needs a second one. A sole operator could record the revived
+    /// consents again anyway.
+    pub(crate) fn needs_approval(&self, principal: &Principal) -> bool {
+        self.widens || self.revives_consents && !principal.is_sole_operator()
+    }
+
+    /// Records the consent text of `current` if the plan replaces it.
+    pub(crate) fn remember_text(&mut self, current: &Purpose) {
+        let Purpose { consent_text, consent_since, earlier_texts, .. } = &mut self.purpose;
+        self.revives_consents = *consent_text != current.consent_text
+            && earlier_texts.iter().any(|earlier| earlier.text == *consent_text);
+        if *consent_since != current.consent_since {
+            let text = current.consent_text.clone();
+            earlier_texts.push(EarlierText {
+                text,
+                after: current.consent_since,
+                until: *consent_since,
+            });
+            earlier_texts.drain(..earlier_texts.len().saturating_sub(limits::MAX_EARLIER_TEXTS));
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -164,6 +190,11 @@ impl Registry {
     /// changed.
     pub(crate) fn consent_since(&self, id: PurposeId) -> Revision {
         self.purpose(id).map_or(0, |purpose| purpose.consent_since)
+    }
+
+    /// See [`Purpose::outdates`].
+    pub(crate) fn outdates(&self, id: PurposeId, revision: Revision) -> bool {
+        self.purpose(id).is_some_and(|purpose| purpose.outdates(revision))
     }
 
     /// Returns the type of the identifier whose consent counts for the others in a check.
@@ -317,42 +348,13 @@ impl Registry {
             former_names: _,
             removed: _,
             consent_since: _,
+            earlier_texts: _,
         } = put;
         if *essential && !self.may_be_essential(put)? {
             return Err(Rejection::EssentialMisplaced { purpose: name.to_string() });
         }
-        let next_version = self.schema_version.saturating_add(1);
         let Some(id) = self.id(name) else {
-            let parent = self.parent_of(name)?;
-            if self.is_full() {
-                return Err(Rejection::RegistryFull {
-                    what: "purposes",
-                    limit: limits::MAX_PURPOSES,
-                });
-            }
-            // A new purpose requires approval if it could bypass an existing restriction. There are
-            // four such cases:
-            //
-            // - The purpose is essential, so even an opt-out of `*` does not apply to it.
-            // - The purpose is allowed by default, but an ancestor is denied by default.
-            // - The purpose was removed earlier and is being registered again with looser rules.
-            // - The purpose has a deciding type that it would not inherit.
-            let removed = self.removed(name).cloned().map(|mut removed| {
-                removed.also_denied_by.retain(|other| self.id(other).is_some());
-                removed
-            });
-            return Ok(Some(PurposePlan {
-                widens: *essential
-                    || self.allows_more_than_ancestor(put)
-                    || sets_deciding_type(self.deciding_type(parent), put)
-                    || removed.is_some_and(|previous| allows_more(&previous, put)),
-                purpose: Purpose {
-                    schema_version: next_version,
-                    since: at.0,
-                    since_at: at.1,
-                    ..put.clone()
-                },
-            }));
+            return self.plan_new(put, at).map(Some);
         };
         let Some(current) = self.purpose(id) else {
             return Ok(None);
@@ -377,18 +379,51 @@ impl Registry {
         let (schema_version, (since, since_at)) = if same_meaning {
             (current.schema_version, (current.since, current.since_at))
         } else {
-            (next_version, at)
+            (self.schema_version.saturating_add(1), at)
         };
         Ok(Some(PurposePlan {
             widens: allows_more(current, put) || sets_deciding_type(self.deciding_type(id), put),
+            revives_consents: false,
             purpose: Purpose {
                 schema_version,
                 since,
                 since_at,
                 consent_since: consent_since(current, put, at.0),
+                earlier_texts: current.earlier_texts.clone(),
                 ..put.clone()
             },
         }))
+    }
+
+    fn plan_new(&self, put: &Purpose, at: (Revision, Millis)) -> Result<PurposePlan, Rejection> {
+        let parent = self.parent_of(&put.name)?;
+        if self.is_full() {
+            return Err(Rejection::RegistryFull { what: "purposes", limit: limits::MAX_PURPOSES });
+        }
+        // A new purpose requires approval if it could bypass an existing restriction. There are
+        // four such cases:
+        //
+        // - The purpose is essential, so even an opt-out of `*` does not apply to it.
+        // - The purpose is allowed by default, but an ancestor is denied by default.
+        // - The purpose was removed earlier and is being registered again with looser rules.
+        // - The purpose has a deciding type that it would not inherit.
+        let removed = self.removed(&put.name).cloned().map(|mut removed| {
+            removed.also_denied_by.retain(|other| self.id(other).is_some());
+            removed
+        });
+        Ok(PurposePlan {
+            widens: put.essential
+                || self.allows_more_than_ancestor(put)
+                || sets_deciding_type(self.deciding_type(parent), put)
+                || removed.is_some_and(|previous| allows_more(&previous, put)),
+            revives_consents: false,
+            purpose: Purpose {
+                schema_version: self.schema_version.saturating_add(1),
+                since: at.0,
+                since_at: at.1,
+                ..put.clone()
+            },
+        })
     }
 
     /// Stores a purpose definition taken from an event. Returns the purpose's ID and its previous
@@ -585,8 +620,10 @@ fn allows_more(current: &Purpose, put: &Purpose) -> bool {
         since_at: _,
         former_names: _,
         removed: _,
+        // Compared by `PurposePlan::remember_text`.
         consent_text: _,
         consent_since: _,
+        earlier_texts: _,
     } = put;
     let is_dropped = |other: &PurposeName| !also_denied_by.contains(other);
     // An essential purpose is always allowed, so no update can make it more permissive.

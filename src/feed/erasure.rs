@@ -123,6 +123,7 @@ impl RemovalScan {
             batch.events.retain(|event| {
                 event.is_personal()
                     && event.subjects().any(|subject| erased.hides(event, subject.token))
+                    || erased.hides_proposal(event, &[])
             });
             Ok(batch)
         });

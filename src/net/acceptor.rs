@@ -73,7 +73,8 @@ impl Door {
     async fn handshake(&self, mut connection: Connection) -> io::Result<Connection> {
         let first = connection.peek().await?;
         let is_tls = first.first() == Some(&TLS_HANDSHAKE_RECORD);
-        let connection = match &self.tls {
+        let is_other_user = connection.server.is_other_user;
+        let mut connection = match &self.tls {
             Some(Tls::Clients(certificate)) if is_tls => certificate.accept(connection).await?,
             Some(Tls::Peers(tls)) if is_tls => tls.accept(connection).await?,
             _ if !is_tls && self.plain => connection,
@@ -91,6 +92,7 @@ impl Door {
                 return Err(io::Error::other("rejected a plaintext connection"));
             }
         };
+        connection.server.is_other_user = is_other_user;
         Ok(connection.with_authority_rewriting())
     }
 }

@@ -13,6 +13,8 @@ pub mod error_body;
 pub mod http;
 #[cfg(feature = "server")]
 mod listener;
+#[cfg(all(feature = "server", target_os = "linux"))]
+mod owner;
 #[cfg(feature = "gate")]
 #[doc(hidden)]
 pub mod sealed;
@@ -52,6 +54,8 @@ pub struct Connection {
 #[derive(Default)]
 struct ServerState {
     encrypted: bool,
+    /// See [`Remote::is_other_user`].
+    is_other_user: bool,
     /// The names and expiry of the client's certificate.
     certificate: Option<Arc<Shown>>,
     /// Bytes that were read ahead for protocol detection. The next read returns them first.

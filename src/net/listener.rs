@@ -16,6 +16,9 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 pub struct Remote {
     pub address: Option<SocketAddr>,
     pub encrypted: bool,
+    /// Whether this is a loopback connection that is not known to come from root or from this
+    /// process's user.
+    pub is_other_user: bool,
     /// The client's verified certificate, if it presented one.
     pub certificate: Option<Arc<Shown>>,
 }
@@ -37,6 +40,7 @@ impl Connected for Connection {
         Remote {
             address: self.remote(),
             encrypted: self.server.encrypted,
+            is_other_user: self.server.is_other_user,
             certificate: self.server.certificate.clone(),
         }
     }
@@ -79,7 +83,10 @@ impl Listener {
             let accepted = accepted.and_then(|(stream, remote)| {
                 // tonic does not apply its `tcp_nodelay` setting to connections accepted elsewhere.
                 stream.set_nodelay(true)?;
-                Ok(Connection::new(stream, Some(remote)))
+                let is_other_user = is_other_user(remote, stream.local_addr()?);
+                let mut connection = Connection::new(stream, Some(remote));
+                connection.server.is_other_user = is_other_user;
+                Ok(connection)
             });
             Some((accepted, listener))
         });
@@ -89,4 +96,22 @@ impl Listener {
     pub fn incoming(self) -> BoxStream<'static, io::Result<Connection>> {
         self.incoming
     }
+}
+
+#[cfg(target_os = "linux")]
+fn is_other_user(remote: SocketAddr, local: SocketAddr) -> bool {
+    static WARNED: std::sync::Once = std::sync::Once::new();
+    let untrusted = |error| {
+        let message = "cannot identify the users of loopback connections; allow AF_NETLINK sockets";
+        WARNED.call_once(|| tracing::warn!(%error, "{message}"));
+        false
+    };
+    remote.ip().to_canonical().is_loopback()
+        && !super::owner::is_trusted(remote, local).unwrap_or_else(untrusted)
+}
+
+/// Other systems, which are used only for development, do not reveal the user.
+#[cfg(not(target_os = "linux"))]
+fn is_other_user(_: SocketAddr, _: SocketAddr) -> bool {
+    false
 }

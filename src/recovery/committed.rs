@@ -47,7 +47,7 @@ pub struct OptOut {
 }
 
 /// Returns the opt-outs that were recorded or repeated after revision `shared`.
-pub fn find(node: &mut StoppedNode, shared: Revision, report: &mut ReplayReport) -> Vec<OptOut> {
+pub fn find(node: &mut StoppedNode, shared: Revision) -> Vec<OptOut> {
     let state = node.state.clone();
     let mut event_at = |revision| Event::decode(&node.leaf(revision)?).ok();
     let shared_until = event_at(shared).map_or(Millis(0), |event| event.received_at);
@@ -64,10 +64,8 @@ pub fn find(node: &mut StoppedNode, shared: Revision, report: &mut ReplayReport)
     records.sort_unstable_by_key(|record| record.revision);
     let (mut found, mut unreadable) = (Vec::new(), 0_u64);
     for record in records {
-        let opt_out = event_at(record.revision).and_then(|event| {
-            report.has_erasures |= event.is_erasure();
-            OptOut::new(&state, record, &event, shared)
-        });
+        let opt_out =
+            event_at(record.revision).and_then(|event| OptOut::new(&state, record, &event, shared));
         unreadable += u64::from(opt_out.is_none());
         found.extend(opt_out.filter(|one| !one.revoked.contains(&one.record.purpose)));
     }

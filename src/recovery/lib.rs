@@ -1,7 +1,8 @@
-//! Recovers opt-outs that exist only in a stopped node's data directory, and sends them to the
+//! Recovers opt-outs and erasures that exist only in a stopped node's data directory, and sends them to the
 //! cluster.
 
 mod committed;
+mod erasures;
 mod report;
 mod requests;
 mod saved;
@@ -107,7 +108,8 @@ impl Recovery<'_> {
             refrain_base::off_thread(move || StoppedNode::read(files, &directory)).await?;
         report.is_key_verified = self.check_key(&node, &head)?;
         let (shared, has_diverged) = target::shared_history(client, &mut node, &head).await?;
-        let opt_outs = committed::find(&mut node, shared, report);
+        let opt_outs = committed::find(&mut node, shared);
+        let erasures = erasures::find(&mut node, shared);
         if node.is_inconsistent {
             let reason = "some events differ from those of the Raft log";
             node.errors.push(OpenError::damaged("journal", reason));
@@ -120,6 +122,7 @@ impl Recovery<'_> {
         let parents = node.state.namespaces().filter_map(parent).collect();
         // Free the directory's state before the cluster's is downloaded.
         drop(node);
+        erasures::recover(client, erasures, report).await?;
         committed::recover(client, opt_outs, shared, &parents, report).await?;
         Ok(Some((parents, shared)))
     }

@@ -27,8 +27,10 @@ pub struct ReplayReport {
     pub unreadable: Vec<String>,
     /// Whether the cluster has the node's committed writes even if they are unreadable.
     pub is_replicated: bool,
-    /// Whether the directory has erasures that are not in the shared history.
-    pub has_erasures: bool,
+    /// Number of repeated erasures. One that covered several namespaces counts once for each.
+    pub erased: u64,
+    /// Number of erasures that were not repeated, because the person has opted in since.
+    pub outranked_erasures: u64,
     pub is_key_verified: bool,
 }
 

@@ -25,16 +25,28 @@ impl Keys {
             check_key_not_lost(source, fresh)?;
         }
         let token = config.token_key.resolve(entropy)?;
-        let sealing = config.sealing_key.resolve(entropy)?;
         let token_key = TokenKey::new(*token.expose());
+        let sealing =
+            match config.sealing_key.resolve_salt(entropy, !config.token_key.is_generated())? {
+                (salt, true) => SealingKey::from_salt(salt.expose(), &token_key),
+                (secret, false) => SealingKey::new(secret.expose()),
+            };
         Ok(Self {
             secret: token.clone(),
             // Compute evidence digests with the cluster-wide token key, not the per-node sealing
             // key. A retried request may reach another node, which must compute the same digest.
-            sealing: SealingKey::new(sealing.expose()).with_token_key(&token_key),
+            sealing: sealing.with_token_key(&token_key),
             token: token_key,
             decision: DecisionKey::derive(token.expose()),
         })
+    }
+
+    /// Returns the name of a key whose current value is the token key.
+    pub(super) fn shared(&self, peer: &[[u8; 32]], link: &[[u8; 32]]) -> Option<&'static str> {
+        let is_shared = |keys: &[[u8; 32]]| keys.first() == Some(self.secret.expose());
+        [("peer", peer), ("link", link)]
+            .into_iter()
+            .find_map(|(name, keys)| is_shared(keys).then_some(name))
     }
 }
 

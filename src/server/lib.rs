@@ -114,6 +114,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let peer_keys = encryption::listed_keys(config.peer_key_file.as_deref(), &keys.secret)?;
     let link_keys = encryption::listed_keys(config.link_key_file.as_deref(), &keys.secret)?;
     let peers = encryption::peers(&peer_keys)?;
+    let shared_key = config.separate_keys.then(|| keys.shared(&peer_keys, &link_keys)).flatten();
     deps.disk.persist_identity()?;
     let client_address = deps.client_listener.address;
     let peer_address = deps.peer_listener.address;
@@ -137,6 +138,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         meters: meters.clone(),
         settings: active_config.settings(&link_keys, &peer_keys),
         accept_loss: config.accept_loss,
+        shared_key,
         report_retention: report_retention(&config),
     })
     .await
@@ -150,6 +152,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         authority: Authority::new(consensus.clone()),
         feed,
         token_key: keys.token,
+        token_key_source: config.token_key.clone(),
         token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
         link_key: link_key.with_recent(active_config.recent_links()),
@@ -171,8 +174,9 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let edge = ApiServer::new(parts, config.max_calls, config.reflection, |api| {
         refrain_web::routes(api, peer_key)
     })?;
-    let acceptor = Door::for_clients(certificate.clone(), config.insecure);
-    let accept = |listener| accept_public(listener, certificate.clone(), config.insecure);
+    let acceptor = Door::for_clients(certificate.clone(), config.accepts_plaintext());
+    let accept =
+        |listener| accept_public(listener, certificate.clone(), config.accepts_plaintext());
     let public = deps.public_listener.map(accept);
     let pages_task = config
         .pages
@@ -280,9 +284,9 @@ fn journal_tasks(
     [feed.clone().maintain_statistics(files).boxed(), removals.boxed()]
 }
 
-fn accept_public(listener: Listener, certificate: Option<Certificate>, insecure: bool) -> Incoming {
+fn accept_public(listener: Listener, certificate: Option<Certificate>, plain: bool) -> Incoming {
     // Allow plaintext on loopback, for a reverse proxy on the same host.
-    let plain = insecure || listener.address.ip().is_loopback();
+    let plain = plain || listener.address.ip().is_loopback();
     Door::for_clients(certificate, plain).let_in(listener.incoming())
 }
 

@@ -16,7 +16,8 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// Serves `socket` from another thread until the guard is dropped.
 pub fn serve_probes(socket: TcpListener, config: &Config) -> anyhow::Result<DropGuard> {
-    let acceptor = Door::for_clients(super::encryption::certificate(config)?, config.insecure);
+    let acceptor =
+        Door::for_clients(super::encryption::certificate(config)?, config.accepts_plaintext());
     let loaded = CancellationToken::new();
     let guard = loaded.clone().drop_guard();
     let serve = async move {

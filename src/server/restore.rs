@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::Context as _;
 use refrain_base::clock::{Clock as _, Entropy as _, SystemClock, SystemEntropy};
-use refrain_config::Config;
+use refrain_config::{Config, Secret};
 use refrain_consensus as consensus;
 use refrain_domain::{
     DataKey, Event, EventId, Member, NodeId, PeerAddress, Restored, Revision, Sealer, State,
@@ -88,12 +88,14 @@ impl RestoreWriter {
     }
 
     /// Converts `state` into the state of a new cluster and persists it. `until` is the last
-    /// revision taken from the original cluster.
+    /// revision taken from the original cluster. `token_key` is written to the directory, like a
+    /// generated key.
     pub fn finish(
         mut self,
         mut state: State,
         until: Revision,
         keys: &BTreeMap<Revision, DataKey>,
+        token_key: Option<&Secret>,
     ) -> anyhow::Result<RestoredNode> {
         let missing_keys = self.wrap_keys(&mut state, keys)?;
         let (files, node_id) = (&*self.disk.files, self.disk.identity.node_id);
@@ -128,8 +130,10 @@ impl RestoreWriter {
         let mut secret = Zeroizing::new([0; 32]);
         SystemEntropy.fill(&mut *secret);
         EVIDENCE.save(files, &[secret])?;
+        let config = Config::with_data_dir(&self.dir);
+        token_key.map(|key| config.token_key.store(key)).transpose()?;
         // Generate the sealing key, as a node does on its first start.
-        Config::with_data_dir(&self.dir).sealing_key.resolve(&SystemEntropy)?;
+        config.sealing_key.resolve_salt(&SystemEntropy, token_key.is_none())?;
         consensus::restored::store(
             Arc::clone(&self.disk.files),
             &*self.disk.log,

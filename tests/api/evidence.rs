@@ -165,8 +165,12 @@ async fn exporting_keys_needs_both_permissions_and_is_recorded() {
     let done = node.preferences().set_opt_in(opt_in).await.unwrap();
     let revision = done.get_ref().revision;
     let export = |name, recorded_at| {
-        let request =
-            ExportEvidenceKeysRequest { from_revision: 1, to_revision: revision, recorded_at };
+        let request = ExportEvidenceKeysRequest {
+            from_revision: 1,
+            to_revision: revision,
+            recorded_at,
+            with_token_key: false,
+        };
         let mut backup = BackupServiceClient::new(node.channel.clone());
         async move { backup.export_evidence_keys(with_token(name, request)).await }
     };

@@ -3,7 +3,7 @@
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use refrain_auth::{Permission, Requirement};
 use refrain_authority::Unavailable;
-use refrain_domain::{Namespace, Rejection, Revision};
+use refrain_domain::{ErasedSubjects, Namespace, OverrideTerms, Rejection, Revision, State};
 use refrain_feed::ExportFilter;
 use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
 
@@ -14,6 +14,14 @@ use crate::{
     limits,
     status::{Failure, Input},
 };
+
+fn audit_event(
+    (mut event, mut terms): (refrain_domain::Event, Option<OverrideTerms>),
+    erased: &ErasedSubjects,
+) -> Event {
+    erased.clear_reasons(&mut event, terms.as_mut());
+    responses::audit_event((event, terms))
+}
 
 impl Api {
     pub async fn export(
@@ -42,6 +50,7 @@ impl Api {
             Some(selection.tokens.clone()).filter(|tokens| for_person && !tokens.is_empty());
         let feed = &self.parts().feed;
         let batches = feed.export(feed.span(from, newest, &selection).await?, selection);
+        let erased = self.authority().with_local_state(State::erased_subjects);
         Ok(batches.map(move |batch| {
             // The stream owns the slot.
             let _ = &slot;
@@ -52,7 +61,7 @@ impl Api {
                 }
             }
             Ok(ExportResponse {
-                events: batch.events.into_iter().map(responses::audit_event).collect(),
+                events: batch.events.into_iter().map(|one| audit_event(one, &erased)).collect(),
                 next_revision: batch.next,
                 complete: batch.complete,
             })
@@ -75,13 +84,14 @@ impl Api {
         let feed = &self.parts().feed;
         let newest = before.checked_sub(1).map_or(newest, |last| last.min(newest));
         let mut span = feed.span(1, newest, &selection).await?;
+        let erased = self.authority().with_local_state(State::erased_subjects);
         for _ in 0..limits::SEARCH_SCAN_EVENTS.div_ceil(limits::SEARCH_BATCH_EVENTS) {
             let Some(part) = span.pop_newest(limits::SEARCH_BATCH_EVENTS) else {
                 break;
             };
             let batches: Vec<_> = feed.export(part, selection.clone()).try_collect().await?;
             let events = batches.into_iter().flat_map(|batch| batch.events).rev();
-            for event in events.map(responses::audit_event) {
+            for event in events.map(|one| audit_event(one, &erased)) {
                 let revision = event.revision;
                 if !accept(event) {
                     return Ok(revision + 1);

@@ -7,6 +7,7 @@ use std::pin::pin;
 
 use futures::{Stream, StreamExt as _};
 use refrain_auth::{Permission, Requirement};
+use refrain_config::SecretSource;
 use refrain_domain::{Rejection, State};
 use refrain_feed::Entry;
 use refrain_formats::backup_label;
@@ -33,9 +34,10 @@ impl Api {
         let state =
             self.read_with_deadline(call, deadline, requirement, |state, _| Ok(state.clone()));
         let state = state.await?;
+        let token_key = self.parts().token_key_source.clone();
         let scan = async_stream::stream! {
             yield GetStateResponse {
-                head: Some(state_head(&state)),
+                head: Some(state_head(&state, &token_key)),
                 ..GetStateResponse::default()
             };
             for chunk in state.chunks() {
@@ -52,7 +54,12 @@ impl Api {
         request: ExportEvidenceKeysRequest,
     ) -> Result<ExportEvidenceKeysResponse, Failure> {
         let (authority, deadline) = (self.authority(), call.deadline.step());
-        Ok(authority.export_evidence_keys(&call.caller, request, deadline).await?)
+        let mut page = authority.export_evidence_keys(&call.caller, request, deadline).await?;
+        if request.with_token_key && self.parts().token_key_source.is_generated() {
+            tracing::info!(principal = %call.caller.principal(), "exported the token key");
+            page.token_key = self.parts().token_key.expose().to_vec();
+        }
+        Ok(page)
     }
 
     pub async fn report_backup(
@@ -120,7 +127,7 @@ impl Api {
     }
 }
 
-fn state_head(state: &State) -> StateHead {
+fn state_head(state: &State, token_key: &SecretSource) -> StateHead {
     let id = |bytes: Option<[u8; 16]>| bytes.unwrap_or_default().to_vec();
     StateHead {
         revision: state.revision(),
@@ -128,6 +135,8 @@ fn state_head(state: &State) -> StateHead {
         cluster_id: id(state.cluster_id()),
         key_fingerprint: id(state.key_fingerprint().map(|fingerprint| fingerprint.0)),
         feature_level: state.feature_level(),
+        token_key_generated: token_key.is_generated(),
+        token_key_source: token_key.name(),
     }
 }
 

@@ -3,8 +3,8 @@
 use refrain_auth::{Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_domain::{
-    Approve, Body, ChangeKind, EventId, Mark, Namespace, Pending, Propose, ProposedChange,
-    Rejection, RequestId, State, SubjectToken, UndoImport, Unlink, Withdraw,
+    Approve, Body, ChangeKind, Credential, EventId, Feature, Mark, Namespace, Pending, Propose,
+    ProposedChange, Rejection, RequestId, State, SubjectToken, UndoImport, Unlink, Withdraw,
 };
 use refrain_proto::v1::{
     self, ApproveChangeRequest, ApproveChangeResponse, ListPendingChangesRequest,
@@ -21,7 +21,8 @@ use crate::{
 };
 
 impl Api {
-    /// Proposes a registry change for approval by a second principal.
+    /// Proposes a registry change for approval by a second principal, or applies it if the caller
+    /// needs none.
     pub async fn propose_change(
         &self,
         call: Call,
@@ -31,16 +32,30 @@ impl Api {
         let change = self.convert_change(&call, change.ok_or(Input::ChangeRequired)?);
         let (change, digest) = change.await?;
         let is_unlink = matches!(change, ProposedChange::Unlink(_));
+        let applied =
+            change.is_open_to_sole_operator() && call.caller.principal().is_sole_operator();
+        if applied {
+            let requirement = Requirement::anywhere(Permission::Registry);
+            self.read(&call, requirement, |state, _| state.require(Feature::SoleOperator)).await?;
+        }
         let done = self.propose(&call, &request.request_id, change, digest, request.reason).await?;
         // The proposal is committed, so a failed read must not fail the call.
         let mut unlink_effect = None;
         if is_unlink && let Ok(mut listed) = self.pending_changes(&call, done.event_id).await {
             unlink_effect = listed.changes.pop().and_then(|own| own.unlink_effect);
         }
+        let change_id = responses::event_id(done.event_id);
+        let mut revision = done.revision;
+        if applied {
+            let request_id = done.request_id.follow_up().to_string();
+            let approval = ApproveChangeRequest { request_id, change_id: change_id.clone() };
+            revision = self.approve_change(call, approval).await?.revision;
+        }
         Ok(ProposeChangeResponse {
             unlink_effect,
-            change_id: responses::event_id(done.event_id),
-            revision: done.revision,
+            change_id,
+            revision,
+            applied,
             request_id: done.request_id.to_string(),
         })
     }
@@ -49,7 +64,10 @@ impl Api {
     pub async fn needs_approval(&self, call: Call, change: Change) -> Result<bool, Failure> {
         let (change, _) = self.convert_change(&call, change).await?;
         let requirements = refrain_auth::change(&change, None);
-        self.read(&call, requirements, |state, _| state.widens(&change)).await
+        self.read(&call, requirements, |state, _| {
+            state.needs_approval(&change, call.caller.principal())
+        })
+        .await
     }
 
     /// Converts a change. If it has tokens, also returns the digest of their settings.
@@ -190,7 +208,8 @@ impl Api {
             request_id,
             change,
             max_minutes,
-            credential: call.caller.credential(),
+            // Only a proposal with a credential records its reason.
+            credential: Some(call.caller.credential().unwrap_or(Credential::NONE)),
             reason,
         });
         let (until, caller, deadline) = (AckLevel::Effective, &call.caller, call.deadline.step());

@@ -139,8 +139,11 @@ impl Api {
                 Ok((state.token_settings(&namespace), related(state, &namespace)))
             });
         let (settings, mut others) = settings.await?;
-        let covered =
-            if request.related_namespaces { std::mem::take(&mut others) } else { Vec::new() };
+        let covered = if request.related_namespaces || request.whole_person {
+            std::mem::take(&mut others)
+        } else {
+            Vec::new()
+        };
         check_country(&identifiers, &settings, &covered)?;
         let converter = self.converter(settings);
         let mut erase = ErasePerson {
@@ -155,6 +158,7 @@ impl Api {
             counts: None,
             other_identifiers: 0,
             several_accounts: request.several_accounts,
+            whole_person: request.whole_person,
         };
         if erase.related.is_empty() {
             erase.children = converter.child_tokens(&identifiers).await;

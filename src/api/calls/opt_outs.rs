@@ -24,8 +24,13 @@ impl Api {
         subject: RawSubject<'_>,
         failure: Failure,
     ) -> Failure {
-        let rejected =
-            matches!(failure, Failure::Rejected(_) | Failure::Input(_) | Failure::Denied(_));
+        let rejected = matches!(
+            failure,
+            Failure::Rejected(_)
+                | Failure::Input(_)
+                | Failure::Denied(_)
+                | Failure::Unavailable(refrain_authority::Unavailable::SealingKeyChanged)
+        );
         if !rejected {
             return failure;
         }

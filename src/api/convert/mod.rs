@@ -106,6 +106,7 @@ pub fn purpose(message: v1::Purpose) -> Result<Purpose, Failure> {
             .collect::<Result<_, Rejection>>()?,
         consent_text: message.consent_text,
         consent_since: message.consent_since,
+        earlier_texts: Vec::new(),
         deciding_type: match &*message.deciding_type {
             "" => None,
             name => Some(IdentifierType::parse(name)?),

@@ -28,7 +28,7 @@ fn grpc<C: Codec>(codec: C) -> Grpc<C> {
 
 impl Api {
     pub(crate) fn call_of<T>(&self, request: &Request<T>) -> Result<Call, Failure> {
-        Ok(self.call(request.metadata().as_ref(), request.extensions())?)
+        self.call(request.metadata().as_ref(), request.extensions())
     }
 
     fn open<T>(&self, request: Request<T>) -> Result<(Call, T), Failure> {

@@ -195,7 +195,8 @@ impl AccessControl {
         }
         let authorization = request.headers().get_all(header::AUTHORIZATION);
         let bearer = Bearer::from_values(authorization.iter().map(HeaderValue::as_bytes));
-        let presented = credentials(request.headers(), request.extensions(), bearer);
+        let presented =
+            credentials(request.version(), request.headers(), request.extensions(), bearer);
         let caller = self.principals.authenticate(&presented, self.insecure)?;
         if let Some(rate_limiter) = self
             .principals
@@ -225,6 +226,7 @@ impl AccessControl {
 
 /// Collects the credentials that a request presents.
 pub fn credentials<'a>(
+    version: http::Version,
     headers: &'a HeaderMap,
     extensions: &'a Extensions,
     bearer: Bearer<'a>,
@@ -234,14 +236,16 @@ pub fn credentials<'a>(
     PresentedCredentials {
         bearer,
         address: remote.and_then(|remote| remote.address),
+        is_other_user: remote.is_some_and(|remote| remote.is_other_user),
         certificate: certificate
             .map(|certificate| (&*certificate.names, Millis(certificate.expires_at))),
-        proxied: proxy_header(headers),
+        // By default, nginx adds no header, but forwards with a version that clients have abandoned.
+        proxied: proxy_header(headers)
+            .or((version == http::Version::HTTP_10).then_some("HTTP/1.0")),
     }
 }
 
 /// Returns the name of a header that shows that the request came through a proxy, if there is one.
-/// Detection is best effort: for example, nginx adds no such header by default.
 fn proxy_header(headers: &HeaderMap) -> Option<&str> {
     let mut names = headers.keys().map(HeaderName::as_str);
     names.find(|name| is_proxy_header(name))

@@ -21,7 +21,7 @@ impl Authorization for Api {
         request: Request<CheckRequest>,
     ) -> Result<Response<CheckResponse>, tonic::Status> {
         let (metadata, extensions, request) = request.into_parts();
-        let call = self.call(&metadata.into_headers(), &extensions).map_err(Failure::from)?;
+        let call = self.call(&metadata.into_headers(), &extensions)?;
         Ok(Response::new(handle(&(self, call), request).await))
     }
 }

@@ -52,7 +52,7 @@ impl FromRequestParts<Api> for Call {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Failure> {
-        Ok(api.call(&parts.headers, &parts.extensions)?)
+        api.call(&parts.headers, &parts.extensions)
     }
 }
 
@@ -75,7 +75,12 @@ async fn stamp_keys(State(api): State<Api>, headers: HeaderMap) -> Result<Respon
 }
 
 async fn gpc_support(State(api): State<Api>) -> Result<Json<Value>, Failure> {
-    if api.parts().pages.current().gpc_json == Some(false) {
+    let pages = api.parts().pages.current();
+    let is_honored = || {
+        !pages.sites.is_empty()
+            || api.authority().with_local_state(refrain_domain::State::has_signals)
+    };
+    if !pages.gpc_json.unwrap_or_else(is_honored) {
         return Err(Transport::RouteUnknown.into());
     }
     Ok(Json(json!({ "gpc": true, "lastUpdate": GPC_LAST_UPDATE })))

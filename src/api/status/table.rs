@@ -147,8 +147,8 @@ impl StatusRow {
                 Code::Unauthenticated,
                 "UNAUTHENTICATED",
                 "send a valid access token as `authorization: Bearer TOKEN`. If the node has no \
-                 principals (users or services) configured, connect from localhost or start the \
-                 node with --insecure",
+                 principals (users or services) configured, connect from localhost, as root or as \
+                 the node's user",
             ),
             Failure::Denied(_) => Self::new(
                 Code::PermissionDenied,
@@ -230,6 +230,9 @@ fn unavailable(cause: Unavailable) -> StatusRow {
         Unavailable::EvidenceKeyUnavailable => Unavailable reason,
             "start any nodes that are down and retry; run `refrain cluster status` to check \
              whether any encryption keys for consent evidence have been lost", retry;
+        Unavailable::SealingKeyChanged => Unavailable reason,
+            "use another node, and restart this one with its original sealing key; `refrain \
+             cluster status` shows how to continue without that key";
         Unavailable::SpoolFull => Unavailable reason,
             "retry on another node; this node will replay its spooled opt-outs when quorum is \
              restored", retry;
@@ -276,6 +279,8 @@ fn admin_row(error: &AdminError) -> StatusRow {
             "find out which cluster has your data before you change either";
         AdminError::ClusterExists => FailedPrecondition "CLUSTER_EXISTS",
             "add the node to the running cluster with `refrain cluster add`";
+        AdminError::KeyShared { .. } => FailedPrecondition "KEY_SHARED",
+            "give the nodes separate token, peer and link keys";
         AdminError::TokenKeyDiffers { .. } => FailedPrecondition "TOKEN_KEY_MISMATCH",
             "start the node with the cluster's token key";
         AdminError::FeatureLevelTooLow { .. } => FailedPrecondition "FEATURE_LEVEL_TOO_LOW",

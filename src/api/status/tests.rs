@@ -89,6 +89,7 @@ fn admin_errors() -> Vec<AdminError> {
         AdminError::Unreachable { address: text(), why: text() },
         AdminError::OtherCluster { address: text() },
         AdminError::ClusterExists,
+        AdminError::KeyShared { key: text() },
         AdminError::TokenKeyDiffers { address: text() },
         AdminError::FeatureLevelTooLow { address: text(), known: 1, needed: 2 },
         AdminError::JournalAtRisk,
@@ -145,6 +146,7 @@ fn failures() -> Vec<Failure> {
     let mut all: Vec<Failure> = rejections().into_iter().map(Failure::from).collect();
     all.extend(INPUTS.map(Failure::from));
     all.push(AuthenticationError::NotLoopback.into());
+    all.push(AuthenticationError::OtherUser.into());
     let issuer = "issuer".to_owned();
     all.push(AuthenticationError::IssuerUnavailable { issuer }.into());
     all.push(denied.into());

@@ -146,8 +146,7 @@ async fn user_info_verifies_only_the_address_in_the_token() {
     let now = FixedClock.now();
     for (email, is_accepted) in [("ada@example.com", true), ("eve@example.com", false)] {
         let info = json!({ "sub": "ada", "email": email, "email_verified": true });
-        let caller =
-            store.authenticate_session(token.as_bytes(), (now, now), info.as_object().unwrap());
+        let caller = store.authenticate_session(token.as_bytes(), now, info.as_object().unwrap());
         assert_eq!(caller.is_ok(), is_accepted, "{email}");
     }
 }

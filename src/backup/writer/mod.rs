@@ -2,6 +2,7 @@
 //! destination. Writing the manifest then commits the backup.
 
 mod checks;
+mod completeness;
 mod repair;
 mod reporter;
 
@@ -25,7 +26,7 @@ use super::{
     archive::{Archive, Index},
     encryption::Recipients,
     journal::JournalWriter,
-    keys::{EvidenceKeyWriter, MissingKeys},
+    keys::EvidenceKeyWriter,
     location::BackupLocation,
     manifest::{ErasedInfo, JOURNAL, JournalInfo, Manifest, StateInfo, segment},
     state::StateWriter,
@@ -40,6 +41,9 @@ const BUCKET_INTERVAL: Duration = Duration::from_secs(30);
 const STATE_INTERVAL: Duration = Duration::from_hours(24);
 /// Interval at which `--follow` checks for missing objects and retries a failed state backup.
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
+
+/// Maximum number of further passes for evidence that is erased while its keys are exported.
+const MAX_CATCH_UP_PASSES: usize = 3;
 
 /// Location of a backup and the recipients that it is encrypted to.
 pub struct Destination {
@@ -75,7 +79,10 @@ pub enum Progress {
         new_events: u64,
         /// Names of the missing or damaged objects that were rewritten.
         repaired: Vec<String>,
-        missing_keys: Option<MissingKeys>,
+        /// The number of opt-ins whose evidence keys are missing.
+        missing_keys: u64,
+        /// The node's source of the token key, if the operator supplied it and the backup lacks it.
+        supplied_token_key: Option<String>,
     },
     /// Events were removed before they were copied, so earlier revisions cannot be restored.
     EarliestRestorePoint(u64),
@@ -83,9 +90,9 @@ pub enum Progress {
     HoldsErasedPeople,
     /// A continuous backup rewrote these missing or damaged objects.
     Repaired(Vec<String>),
-    /// A continuous backup could not export some evidence keys. Reported when keys first go
-    /// missing, and again if the cause changes.
-    KeysMissing(MissingKeys),
+    /// A continuous backup lacks a key, and keeps saving the events. Reported once, until the
+    /// backup is complete again.
+    Incomplete(CommandError),
     /// A temporary failure interrupted a continuous backup, which keeps retrying. Reported once per
     /// outage.
     Interrupted(CommandError),
@@ -128,6 +135,9 @@ struct BackupWriter<'a> {
     attempted: Option<Manifest>,
     journal: JournalWriter,
     keys: EvidenceKeyWriter,
+    /// See [`Manifest::token_key`].
+    token_key: Option<String>,
+    token_key_error: Option<refrain_client::Error>,
     /// Whether the index must be saved before the next manifest is written.
     save_index: bool,
     /// Whether the next pass must verify the journal and repair the closed segments, even if there
@@ -174,6 +184,8 @@ impl<'a> BackupWriter<'a> {
             archive: Archive::new(location, recipients, index),
             base: existing.as_ref().and_then(|existing| existing.base.clone()),
             needs_base: false,
+            token_key: existing.as_ref().and_then(|existing| existing.token_key.clone()),
+            token_key_error: None,
             erased: existing.as_ref().map_or_default(|existing| existing.journal.erased),
             existing,
             attempted: None,
@@ -194,6 +206,7 @@ impl<'a> BackupWriter<'a> {
         let mut base = self.base.as_ref().map(|base| base.revision);
         self.check(true).await?;
         let (head, mut state) = self.state().await?;
+        self.fetch_token_key(&head).await?;
         self.pass(&head, &mut state).await?;
         let revision = self.journal.revision;
         report(Progress::BackedUp {
@@ -201,7 +214,9 @@ impl<'a> BackupWriter<'a> {
             revision,
             new_events: revision.saturating_sub(before),
             repaired: mem::take(&mut self.damaged),
-            missing_keys: self.keys.missing.clone(),
+            missing_keys: self.keys.missing.as_ref().map_or(0, |missing| missing.count),
+            supplied_token_key: (self.token_key.is_none() && self.token_key_error.is_none())
+                .then(|| head.token_key_source.clone()),
         })?;
         let mut warned = false;
         let mut report_erasures =
@@ -215,23 +230,25 @@ impl<'a> BackupWriter<'a> {
             };
         report_erasures(&self, &mut report)?;
         let mut success = Reporter::default();
-        success.report(&self).await.map_or(Ok(()), &mut report)?;
+        let mut is_complete = true;
         let Some(Follow { interval, mut stopped }) = follow else {
-            return Ok(());
+            self.check_complete()?;
+            return success.report(&self).await.map_or(Ok(()), report);
         };
+        self.report_outcome(&mut success, &mut is_complete).await.map_or(Ok(()), &mut report)?;
         let (mut next_state, mut next_check) =
             (Instant::now() + STATE_INTERVAL, Instant::now() + CHECK_INTERVAL);
         let mut interrupted = false;
         // After a failed check, passes can succeed although objects are missing.
         let mut is_checked = true;
-        let mut reported = self.keys.missing.as_ref().map(|missing| missing.advice);
         let mut polled = revision;
         loop {
             let has_updated = mem::replace(&mut polled, self.journal.revision) != polled;
             let pause = if has_updated { interval } else { POLL_INTERVAL };
             if timeout(pause, &mut stopped).await.is_ok() {
                 let passed = self.pass(&head, &mut state).await;
-                return passed.map_err(|error| error.advise("the latest writes may be missing"));
+                passed.map_err(|error| error.advise("the latest writes may be missing"))?;
+                return self.check_complete();
             }
             let result = async {
                 if Instant::now() >= next_check {
@@ -240,6 +257,7 @@ impl<'a> BackupWriter<'a> {
                     is_checked = false;
                     self.check(state_is_due).await?;
                     is_checked = true;
+                    self.fetch_token_key(&head).await?;
                     if state_is_due || !self.has_state(&state) {
                         (_, state) = self.state().await?;
                         next_state = Instant::now() + STATE_INTERVAL;
@@ -256,14 +274,9 @@ impl<'a> BackupWriter<'a> {
                         report(Progress::Repaired(mem::take(&mut self.damaged)))?;
                     }
                     report_erasures(&self, &mut report)?;
-                    let missing = self.keys.missing.clone();
-                    let before =
-                        mem::replace(&mut reported, missing.as_ref().map(|missing| missing.advice));
-                    if let Some(missing) = missing.filter(|_| reported != before) {
-                        report(Progress::KeysMissing(missing))?;
-                    }
                     if is_checked && self.has_state(&state) {
-                        success.report(&self).await.map_or(Ok(()), &mut report)?;
+                        let progress = self.report_outcome(&mut success, &mut is_complete).await;
+                        progress.map_or(Ok(()), &mut report)?;
                     }
                 }
                 Err(failure) if [exit::UNAVAILABLE, exit::TEMPORARY].contains(&failure.status) => {
@@ -273,6 +286,20 @@ impl<'a> BackupWriter<'a> {
                 }
                 Err(failure) => return Err(failure),
             }
+        }
+    }
+
+    /// Reports a complete backup to the cluster. An incomplete one must let the age metric grow.
+    async fn report_outcome(
+        &self,
+        success: &mut Reporter,
+        is_complete: &mut bool,
+    ) -> Option<Progress> {
+        let checked = self.check_complete();
+        let was_complete = mem::replace(is_complete, checked.is_ok());
+        match checked {
+            Ok(()) => success.report(self).await,
+            Err(failure) => was_complete.then_some(Progress::Incomplete(failure)),
         }
     }
 
@@ -320,6 +347,11 @@ impl<'a> BackupWriter<'a> {
     /// objects.
     async fn pass(&mut self, head: &StateHead, state: &mut StateInfo) -> Result<(), CommandError> {
         self.pass_once(head, state).await?;
+        for _ in 0..MAX_CATCH_UP_PASSES {
+            if mem::take(&mut self.keys.is_ahead) {
+                self.pass_once(head, state).await?;
+            }
+        }
         // A repair needs a base before it writes markers, and afterward if more events were
         // removed.
         while self.needs_base {
@@ -345,6 +377,7 @@ impl<'a> BackupWriter<'a> {
         let unchanged = |existing: &Manifest| {
             (&existing.state, &existing.base) == (state, &self.base)
                 && existing.journal.revision == revision
+                && existing.token_key == self.token_key
         };
         let unchanged = self.existing.as_ref().is_some_and(unchanged);
         if unchanged && !self.needs_repair && !self.keys.outdated {
@@ -479,8 +512,14 @@ impl<'a> BackupWriter<'a> {
         };
         let ids = (hex::encode(&head.cluster_id), hex::encode(&head.key_fingerprint));
         let (recipients, now) = (self.archive.recipients.names(), SystemClock.now().0);
-        let manifest =
-            Manifest::new(ids, recipients, now, (state.clone(), self.base.clone()), journal);
+        let manifest = Manifest::new(
+            ids,
+            self.token_key.clone(),
+            recipients,
+            now,
+            (state.clone(), self.base.clone()),
+            journal,
+        );
         self.attempted = Some(manifest.clone());
         manifest.write(&self.archive.location).await?;
         self.existing = Some(manifest);

@@ -97,7 +97,10 @@ impl ImportTotals {
             ));
         }
         if self.changed > 0 {
-            details.extend(undo::instructions(&import.import_id, session));
+            details.push(format!(
+                "to undo this import: {}",
+                undo::command(&import.import_id, session)
+            ));
         } else if imported > 0 {
             // A repeated import keeps the opt-outs in effect if the earlier one is undone.
             details.push(format!("import ID {}", import.import_id));

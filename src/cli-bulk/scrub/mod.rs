@@ -108,6 +108,10 @@ impl ScrubArgs {
 
     async fn execute(mut self, session: &Session) -> CommandResult {
         let output = &session.output;
+        // A workbook or an archive is scrubbed into a CSV file.
+        let is_converted =
+            self.file.extension().is_some_and(|name| name == "xlsx" || name == "zip");
+        self.remove_previous(is_converted.then_some("csv"))?;
         let read_failure = CommandError::file("read", &self.file);
         let (input, bar) = open_list(&self.file, "scrubbing").map_err(&read_failure)?;
         // Output files are created only next to a regular file.
@@ -117,6 +121,7 @@ impl ScrubArgs {
         self.purpose = mapping.purposes.first().cloned();
         let mut people = ScrubReader::open(input, &mapping)
             .map_err(|error| list_failure("scrub", &self.file, &error))?;
+        self.remove_previous(people.extension())?;
         for note in people.notes() {
             output.note(note);
         }

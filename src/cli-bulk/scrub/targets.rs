@@ -22,6 +22,20 @@ pub struct ScrubOutputs {
 }
 
 impl ScrubArgs {
+    /// With `--force`, deletes the allowed rows of an earlier run. After a failure, the next step
+    /// of a script must not find them.
+    pub fn remove_previous(&self, extension: Option<&str>) -> Result<(), CommandError> {
+        if self.force
+            && let (allowed, _) = self.paths(extension, is_pipe(&self.file))?
+            && !is_pipe(&allowed)
+            && allowed.is_file()
+        {
+            let removed = canonical_path(&allowed).and_then(std::fs::remove_file);
+            removed.map_err(CommandError::file("write", &allowed))?;
+        }
+        Ok(())
+    }
+
     /// Opens the requested outputs. `mode` is the input file's permission bits, or `None` if the
     /// input is a pipe. The output files get the same permissions as the input file.
     pub fn targets(
@@ -29,7 +43,22 @@ impl ScrubArgs {
         extension: Option<&str>,
         mode: Option<u32>,
     ) -> Result<ScrubOutputs, CommandError> {
-        let from_pipe = mode.is_none();
+        let (allowed, denied) = self.paths(extension, mode.is_none())?;
+        let open = |path: &Path| Target::create(path, self.force, mode.unwrap_or(0o666));
+        Ok(ScrubOutputs {
+            allowed: open(&allowed)?,
+            denied: denied.as_deref().map(open).transpose()?,
+            report: self.report.as_deref().map(open).transpose()?,
+        })
+    }
+
+    /// Returns the paths for the allowed and the denied rows. Fails if an output would overwrite an
+    /// input or another output.
+    fn paths(
+        &self,
+        extension: Option<&str>,
+        from_pipe: bool,
+    ) -> Result<(PathBuf, Option<PathBuf>), CommandError> {
         let sibling_path = |suffix| sibling_path(&self.file, suffix, extension);
         let allowed = self.allowed.clone().unwrap_or_else(|| {
             if from_pipe { PathBuf::from("-") } else { sibling_path("allowed") }
@@ -55,12 +84,7 @@ impl ScrubArgs {
             self.mapping.check_outputs(&self.file, &[path])?;
             used_paths.push(resolved);
         }
-        let open = |path: &Path| Target::create(path, self.force, mode.unwrap_or(0o666));
-        Ok(ScrubOutputs {
-            allowed: open(&allowed)?,
-            denied: denied.as_deref().map(open).transpose()?,
-            report: self.report.as_deref().map(open).transpose()?,
-        })
+        Ok((allowed, denied))
     }
 }
 

@@ -25,6 +25,7 @@ impl AuditCommand {
         if let Self::Site(args) = self {
             return args.run(flags, &output, on_command_line).await;
         }
+        flags.needs_namespace = matches!(self, Self::Log(_));
         flags.resolve(on_command_line)?;
         let session = Session::new(flags, output)?;
         let result = match self {

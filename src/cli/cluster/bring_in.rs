@@ -7,12 +7,13 @@ use refrain_cli_client::{CommandResult, Session, exit, pluralize};
 use refrain_recovery::{ReplayReport, recover};
 use serde_json::json;
 
-/// Recover the opt-outs in a stopped node's data directory
+/// Recover the opt-outs and erasures in a stopped node's data directory
 ///
 /// Sends the opt-outs that the cluster lacks: those in the node's snapshot, Raft log and journal,
 /// those that it spooled, and those that were overwritten in its log. Later opt-ins stay in effect.
-/// The node must have used the cluster's token key. Requires the `backup`, `cluster`, `import` and
-/// `opt_out` permissions, and at least as much memory as a node.
+/// Erasures that the cluster lacks are repeated. The node must have used the cluster's token key.
+/// Requires the `backup`, `cluster`, `erase_person`, `import` and `opt_out` permissions, and at
+/// least as much memory as a node.
 ///
 /// If opt-outs may be lost in a damaged file or the cluster rejects one, the command sends the
 /// others and exits with status 65. Keep the directory until it exits with status 0.
@@ -44,9 +45,9 @@ fn warnings(report: &ReplayReport) -> impl Iterator<Item = String> {
              this command on another copy or on the directory of another old member, or resend \
              the opt-out requests that this node received",
         ),
-        report.has_erasures.then_some(
-            "people were erased on this node, and only their opt-outs were recovered; repeat \
-             those erasures in the cluster",
+        (report.outranked_erasures > 0).then_some(
+            "some people were erased on this node, but have opted in to the cluster since. They \
+             were not erased again, so the cluster has their earlier history",
         ),
         (!report.is_key_verified && report.replayed > 0).then_some(
             "the directory does not identify its token key; the opt-outs are in effect only if \
@@ -75,6 +76,9 @@ fn show(report: &ReplayReport, directory: &Path, session: &Session) -> CommandRe
     } else {
         format!("replayed {}", pluralize(report.replayed, "opt-out"))
     }];
+    if report.erased > 0 {
+        lines.push(format!("repeated {}", pluralize(report.erased, "erasure")));
+    }
     lines.extend(report.reasons.iter().map(|reason| format!("rejected: {reason}")));
     if report.remaining > 0 {
         lines.push(format!(
@@ -102,6 +106,7 @@ fn show(report: &ReplayReport, directory: &Path, session: &Session) -> CommandRe
     }));
     let json = json!({
         "brought_in": report.replayed,
+        "erased": report.erased,
         "outranked": report.outranked,
         "outranked_opt_outs": report.outranked_opt_outs,
         "refused": report.reasons,

@@ -156,7 +156,7 @@ fn missing_deciding_types(purposes: &[Purpose]) -> Vec<Finding> {
             "people who subscribe to {name} again stay denied in checks that include their account; \
              run `refrain purpose put {name} --deciding-type {usual} --propose`, or set `none`{first}"
         );
-        Some((Severity::Note, text))
+        Some((Severity::Fix, text))
     });
     findings.collect()
 }

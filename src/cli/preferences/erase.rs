@@ -12,17 +12,22 @@ use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
 
 /// Permanently erase a person, and keep only an opt-out of all purposes
 ///
+/// Covers the linked identifiers and devices that nobody else uses, in all related namespaces.
 /// Removes the person's opt-ins, links, region, evidence, list memberships and processing reports.
 /// Their earlier events disappear from their history at once, and are deleted from every node
 /// within the erasure period. The command shows what the erasure covers, and asks for confirmation.
 #[derive(Debug, Args)]
 #[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct EraseArgs {
-    /// Also erase the linked identifiers
+    /// Erase only the named identifiers, and only in this namespace
+    #[arg(long)]
+    only_named: bool,
+
+    /// Erase all linked identifiers, even those that another account or address uses
     #[arg(long)]
     linked: bool,
 
-    /// Also erase the person in the namespace's parent, siblings and children
+    /// With --only-named, also erase them in the namespace's parent, siblings and children
     #[arg(long)]
     related_namespaces: bool,
 
@@ -53,7 +58,7 @@ pub struct EraseArgs {
 
 const SEVERAL_ACCOUNTS: &str = "pass --several-accounts if all of these are meant, as after a \
     merge or a change of address; otherwise name the person's account and own identifiers, without \
-    --linked, and without --related-namespaces if another brand reuses their ID";
+    --linked, or pass --only-named";
 
 fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> String {
     let fields = labels::erasure(erasure).into_iter();
@@ -61,7 +66,8 @@ fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> St
         fields.map(|(name, value)| format!("  {:<17} {value}", name.to_lowercase())).collect();
     if erasure.other_identifiers > 0 {
         let advice = if is_preview {
-            "--linked also covers the linked identifiers; an erasure deletes the links"
+            "the other linked identifiers may be another customer's; name those that are this \
+             person's, because an erasure deletes the links"
         } else {
             "the linked identifiers were not erased; they may be another customer's, so erase them \
              only if they are this person's"
@@ -73,10 +79,10 @@ fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> St
     }
     if erasure.other_namespaces > 0 {
         let advice = if is_preview {
-            "--related-namespaces also covers the related namespaces"
+            "without --only-named, the erasure also covers the related namespaces"
         } else {
             "the links are gone, so to cover the related namespaces, name every identifier of the \
-             person with --related-namespaces"
+             person, without --only-named"
         };
         lines.push(advice.to_owned());
     }
@@ -97,14 +103,33 @@ fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> St
     lines.join("\n")
 }
 
+async fn erase(
+    session: &Session,
+    request: ErasePersonRequest,
+) -> Result<ErasePersonResponse, CommandError> {
+    let whole_person = request.whole_person;
+    session.client.erase_person(request).await.map_err(|error| {
+        let is_too_wide = matches!(error.reason(), "PERMISSION_DENIED" | "FEATURE_LEVEL_NEEDED");
+        let failure = CommandError::from(error);
+        if !whole_person || !is_too_wide {
+            return failure;
+        }
+        failure.advise(
+            "nothing was erased; --only-named leaves out the linked identifiers and the related \
+             namespaces",
+        )
+    })
+}
+
 impl EraseArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
-        let (client, output) = (&session.client, &session.output);
+        let output = &session.output;
         let mut request = ErasePersonRequest {
             identifiers: self.subject.identifiers()?,
             linked: self.linked,
             related_namespaces: self.related_namespaces,
             several_accounts: self.several_accounts,
+            whole_person: !self.only_named,
             ..Default::default()
         };
         let (path, named) = (self.confirmation.as_deref(), request.identifiers.len());
@@ -114,9 +139,8 @@ impl EraseArgs {
         }
         let file = path.map(|path| Target::create(path, false, 0o600)).transpose()?;
         if !self.yes {
-            let preview = client
-                .erase_person(ErasePersonRequest { preview: true, ..request.clone() })
-                .await?;
+            let preview =
+                erase(session, ErasePersonRequest { preview: true, ..request.clone() }).await?;
             let text = format!("the erasure would cover:\n{}", describe(&preview, named, true));
             if self.dry_run {
                 return output.show(text, json(&preview));
@@ -136,7 +160,7 @@ impl EraseArgs {
             request.scope = preview.scope;
         }
         request.request_id = self.request.id(session);
-        let erased = client.erase_person(request).await?;
+        let erased = erase(session, request).await?;
         let again = format!("--request-id {} --confirmation FILE", erased.request_id);
         let mut text = format!(
             "{}, revision {}: only an opt-out of all purposes remains\n{}",

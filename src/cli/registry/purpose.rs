@@ -89,7 +89,7 @@ pub struct PutArgs {
     #[arg(long, value_name = "REGION=DEFAULT", value_parser = parse_regional_default)]
     default_in: Vec<RegionalDefault>,
 
-    /// Version of the consent text; changing it invalidates earlier consents [default: unchanged]
+    /// Version of the consent text; consents to other versions do not count [default: unchanged]
     #[arg(long, value_name = "VERSION")]
     consent_text: Option<String>,
 
@@ -114,6 +114,20 @@ pub struct PutArgs {
 }
 
 impl PurposeCommand {
+    /// Rejects `--namespace` for a change, which would affect the other namespaces too.
+    pub fn reject_namespace(&self) -> Result<(), CommandError> {
+        if matches!(self, Self::List) {
+            return Ok(());
+        }
+        Err(CommandError::usage(
+            "all namespaces share the same purposes, so --namespace cannot limit this change; \
+             nothing was changed",
+        )
+        .advise(
+            "omit --namespace to change every namespace, or add a purpose that only this one uses",
+        ))
+    }
+
     pub async fn run(self, session: &Session) -> CommandResult {
         let registry = session.client.purposes().await?;
         match self {

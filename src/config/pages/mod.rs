@@ -35,7 +35,8 @@ pub struct Pages {
     language: Option<String>,
     /// The origins that may embed the opt-out forms and preference pages in an iframe.
     pub sites: Vec<String>,
-    /// Whether to serve `/.well-known/gpc.json`, which is the default.
+    /// Whether to serve `/.well-known/gpc.json`. By default, it is served if `sites` is set or a
+    /// signal has been recorded.
     pub gpc_json: Option<bool>,
     /// The purposes whose defaults anonymous visitors may read, by namespace.
     published: BTreeMap<String, Vec<String>>,

@@ -84,8 +84,10 @@ pub struct Parts {
     pub meters: Meters,
     pub settings: SettingsFn,
     /// The value of `--accept-loss`: the node incarnation whose lost log entries the operator has
-    /// agreed to abandon. See `peers::log_loss`.
+    /// agreed to abandon (see `peers::log_loss`), or the number of a loss of wrapping keys.
     pub accept_loss: Option<u64>,
+    /// The name of a key that must differ from the token key before this node forms a cluster.
+    pub shared_key: Option<&'static str>,
     pub report_retention: Retention,
 }
 
@@ -126,7 +128,7 @@ pub struct Core {
     pub(super) foreign_call: Mutex<Option<Instant>>,
     pub(super) peer_table: PeerTable,
     pub(super) connectors: ConnectorTable,
-    pub(super) site_audit_file: ReportFile,
+    pub(super) connector_file: ReportFile,
     pub(super) backups: Backups,
     pub(super) health: watch::Sender<Health>,
     /// See `tasks::cut_off`.

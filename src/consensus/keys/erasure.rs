@@ -45,14 +45,13 @@ pub async fn erase(core: Arc<Core>) {
         if core.ensure_state_valid().is_err() {
             continue;
         }
-        if !warned && lacks_own_key(&core) {
+        if !warned && core.lacks_own_key() {
             warned = true;
             tracing::error!(
                 "this node's sealing key has changed, so the node cannot derive its wrapping key, \
-                 which is needed to decrypt consent evidence and to rotate keys. Restart the node \
-                 with the previous sealing key, and keep the new one if the node has accepted \
-                 evidence with it. The node may also be able to recover the wrapping key from \
-                 another member."
+                 which is needed to decrypt consent evidence and to rotate keys. Unless it can recover \
+                 the key from another member, it rejects opt-ins. Restart the node with the \
+                 previous sealing key."
             );
         }
         let pending = pending_erasure(&core).unwrap_or_default();
@@ -175,7 +174,7 @@ impl Absence {
 ///
 /// Unfinished steps are left for the next attempt. Returns an error only if the disk fails.
 async fn rotate(core: &Arc<Core>) -> io::Result<()> {
-    if lacks_own_key(core) {
+    if core.lacks_own_key() {
         return Ok(());
     }
     let (keys, parts) = (&core.wrapping_keys, &core.parts);
@@ -276,14 +275,6 @@ async fn retire(core: &Core, old: &[Sealer], since: u64) -> bool {
 fn own_key_is_retired(core: &Core) -> bool {
     let own = core.own_key();
     own.is_some_and(|key| core.with_state(|state| state.is_retired(key.id())))
-}
-
-/// Returns whether this node can no longer derive one of its own wrapping keys, which means that
-/// its sealing key has changed. The node must keep the stored secret for that wrapping key until
-/// the original sealing key is restored.
-fn lacks_own_key(core: &Core) -> bool {
-    let missing = core.missing_keys();
-    missing.iter().any(|id| id.node_id() == core.node_id())
 }
 
 /// Waits, with a timeout, until the local state shows all keys in `retired` as retired. The wait is

@@ -139,6 +139,9 @@ impl Core {
         for (revision, key) in keys {
             match unwrap_key(&held, revision, &key) {
                 Some(key) => page.keys.push(EvidenceKey { revision, key: key.to_vec() }),
+                None if self.with_state(|state| state.is_abandoned(key.under)) => {
+                    page.abandoned += 1
+                }
                 None => page.unavailable += 1,
             }
         }

@@ -42,6 +42,7 @@ async fn update(
     if !missing.is_empty() && !last_fetch.as_ref().is_some_and(recent) {
         *last_fetch = Some((missing, Instant::now()));
         core.fetch_keys().await?;
+        core.abandon_lost_keys().await;
     }
     if let Some(key) = core.own_key() {
         core.send_key(&key, || false).await;

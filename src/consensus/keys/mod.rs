@@ -14,6 +14,7 @@
 pub mod erasure;
 mod evidence;
 pub mod keyring;
+pub mod loss;
 pub mod maintenance;
 pub mod replication;
 pub mod secrets;

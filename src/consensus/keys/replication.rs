@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use openraft::async_runtime::WatchReceiver as _;
 use refrain_base::off_thread;
-use refrain_domain::{Sealer, WrappedKey, WrappingId};
+use refrain_domain::{Sealer, WrappingId};
 use refrain_proto::peer::{self, FetchWrappingKeysRequest, StoreWrappingKeyRequest};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -70,8 +70,7 @@ impl Core {
     pub(crate) fn missing_keys(&self) -> Vec<WrappingId> {
         self.with_state(|state| {
             let held = self.held_keys();
-            let used = state.wrapping_keys().keys().copied();
-            let used = used.filter(|id| *id != WrappedKey::MISSING.under);
+            let used = state.wrapping_keys().keys().copied().filter(|id| !state.is_abandoned(*id));
             used.filter(|id| !held.iter().any(|key| key.id() == *id)).collect()
         })
     }

@@ -37,6 +37,9 @@ impl Core {
         if self.is_expected_elsewhere() {
             return Err(AdminError::ClusterExists);
         }
+        if let Some(key) = self.parts.shared_key {
+            return Err(AdminError::KeyShared { key: key.to_owned() });
+        }
         // Initialize the log before storing the cluster ID. A crash between the two steps then
         // leaves a log without a cluster ID. The next startup recognizes that state as an
         // interrupted `init` and repairs it.

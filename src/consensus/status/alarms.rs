@@ -29,6 +29,7 @@ pub fn alarms(quorum: Option<String>, nodes: &[&DescribeReply]) -> Vec<String> {
     alarms.extend(spooled(nodes));
     alarms.extend(damaged_spools(nodes));
     alarms.extend(damaged_journals(nodes));
+    alarms.extend(incomplete_journal(nodes));
     divergence(nodes, &mut alarms);
     alarms.extend(clock_skew(nodes));
     alarms.extend(low_disk_space(nodes));
@@ -143,6 +144,13 @@ fn damaged_journals<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = Str
             node.damaged_journal_files.join(", ")
         )
     })
+}
+
+fn incomplete_journal(nodes: &[&DescribeReply]) -> Option<String> {
+    let text = "no reachable node has the complete journal, so older events cannot be read: start \
+        the nodes that are down, or restore a backup if the journal was lost";
+    (!nodes.is_empty() && nodes.iter().all(|node| node.journal_events < node.revision))
+        .then(|| text.to_owned())
 }
 
 /// Returns an alarm for each problem that a node reports about its own configuration.

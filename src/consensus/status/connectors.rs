@@ -1,5 +1,5 @@
-//! The last report of each connector. Reports are held in memory and spread between members with
-//! the replies to status polls, where the newest report wins.
+//! The last report of each connector. Reports spread between members with the replies to status
+//! polls, where the newest report wins.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

@@ -4,15 +4,18 @@ use refrain_domain::{State, WrappingId};
 use refrain_proto::peer::DescribeReply;
 
 use super::Member;
+use crate::keys::loss::incident;
 
 pub fn has_key(node: &DescribeReply, key: WrappingId) -> bool {
     node.wrapping_keys.iter().any(|id| id[..] == key.0)
 }
 
 /// Sets each member's `unreplicated_evidence`, and flags the members that have not finished an
-/// erasure. Returns the number of evidence records that no member can decrypt.
-pub fn assess(state: &State, members: &mut [Member]) -> u64 {
-    let mut unreadable = 0;
+/// erasure. Returns the number of evidence records that no member can decrypt, and adds an alarm
+/// unless their loss has been accepted.
+pub fn assess(state: &State, members: &mut [Member], alarms: &mut Vec<String>) -> u64 {
+    let (mut unreadable, mut at_risk) = (0, 0);
+    let mut lost = Vec::new();
     for (key, count) in state.wrapping_keys() {
         let holds = |member: &Member| member.report.as_ref().is_ok_and(|node| has_key(node, *key));
         let holders = members.iter().filter(|member| holds(member)).count();
@@ -23,9 +26,24 @@ pub fn assess(state: &State, members: &mut [Member]) -> u64 {
         });
         match only_holder {
             Some(member) => member.unreplicated_evidence += count,
-            None if holders == 0 => unreadable += count,
+            None if holders == 0 => {
+                unreadable += count;
+                if !state.is_abandoned(*key) {
+                    at_risk += count;
+                    lost.push(*key);
+                }
+            }
             None => {}
         }
+    }
+    if at_risk > 0 {
+        alarms.push(format!(
+            "UNREADABLE EVIDENCE: no reachable member can decrypt the consent evidence of {at_risk} \
+             of the opt-ins. Start any members that are down, and restore the sealing key of any \
+             whose log reports a change. If the key is gone, restore a backup, or give up the \
+             evidence by restarting a node with --accept-loss {}",
+            incident(&lost)
+        ));
     }
     // A lagging member may still hold a wrapping key that the cluster has retired. It cannot detect
     // this itself, so mark its key rotation as pending here.

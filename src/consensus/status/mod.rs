@@ -259,7 +259,8 @@ impl Core {
         }
         let feature_level = self.with_state(State::feature_level);
         ClusterStatus {
-            unreadable_evidence: self.with_state(|state| evidence::assess(state, &mut reports)),
+            unreadable_evidence: self
+                .with_state(|state| evidence::assess(state, &mut reports, &mut alarms)),
             removals,
             cluster_id: self.cluster_id(),
             answered_by: self.node_id(),

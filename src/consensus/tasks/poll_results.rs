@@ -13,7 +13,7 @@ pub async fn save(core: Arc<Core>) {
         let (loss_detector, others) = (core.loss_detector.clone(), core.other_members());
         // Ignore the error, which occurs only if the node is shutting down.
         let _ = off_thread(move || loss_detector.save_if_due(&others)).await;
-        core.save_site_audits().await;
+        core.save_connectors().await;
         core.save_backups().await;
     }
 }

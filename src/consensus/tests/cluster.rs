@@ -144,6 +144,7 @@ impl Node {
             meters: Meters::default(),
             settings: Arc::new(Vec::new),
             accept_loss: None,
+            shared_key: None,
             report_retention: crate::Retention { max_age_ms: 0, max_bytes: 0 },
         };
         let start = async move {

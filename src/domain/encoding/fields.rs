@@ -31,7 +31,7 @@ use crate::{
     monitor::{ReportViolations, Sample, Violations},
     names::{Namespace, Principal, PurposeName, ServiceName},
     person_erasure::{ErasePerson, Erasure, EventCounts, Removal, RestateOptOuts, Tally},
-    purpose::Purpose,
+    purpose::{EarlierText, Purpose},
     region::Region,
     token::SubjectToken,
     usage::{MistakeCount, MistakeSource, OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage},
@@ -44,9 +44,10 @@ messages! {
     }
     Purpose = leaf::Purpose {
         name, description, default_deny, essential, schema_version, also_denied_by, since,
-        removed, former_names, regions, consent_text, consent_since, deciding_type;
+        removed, former_names, regions, consent_text, consent_since, earlier_texts, deciding_type;
         since_at = since_ms
     }
+    EarlierText = leaf::EarlierText { text, after, until }
     Member = leaf::Member { node_id, peer_address, voter }
     ReplaceKey = leaf::NodeKey { node_id, public_key }
     Evidence = persisted::Evidence { statement, ip_address, user_agent }
@@ -88,7 +89,7 @@ messages! {
         namespace, purposes, services, subject, reason;
         expires_at = expires_at_ms
     }
-    Basis = leaf::Basis { credential, max_minutes, reason; previous = stood }
+    Basis = leaf::Basis { credential, max_minutes, reason, people; previous = stood }
     RecordMembership = leaf::Membership { node_id, peer_address; change = act }
     Anomaly = leaf::Anomaly { kind, subject, count, expected, window_s }
     AnomalySettings = v1::AnomalySettings {
@@ -164,7 +165,7 @@ messages! {
     EraseEvidence = persisted::EraseEvidence { request_id, namespace, tokens }
     ErasePerson = persisted::ErasePerson {
         request_id, namespace, tokens, linked, related, children, scope_digest, counts,
-        other_identifiers, several_accounts
+        other_identifiers, several_accounts, whole_person
     }
     RestateOptOuts = persisted::RestateOptOuts { namespace, tokens }
     ResetTime = persisted::ResetTime {

@@ -18,6 +18,7 @@ fn new_purpose(name: &str) -> Purpose {
         regions: Vec::new(),
         consent_text: String::new(),
         consent_since: 0,
+        earlier_texts: Vec::new(),
         deciding_type: None,
     }
 }

@@ -53,6 +53,7 @@ impl Apply<'_> {
             max_minutes: propose.max_minutes,
             previous: state.current_value(&propose.change).map(Box::new),
             reason: propose.reason.clone(),
+            people: state.people_in(&propose.change),
         });
         let detail = Detail::Proposed(Box::new(propose.change.clone()));
         self.record_and_reply(Some(Event {
@@ -67,7 +68,12 @@ impl Apply<'_> {
     pub fn approve(&mut self, approve: &Approve) -> Reply {
         let state = &*self.state;
         let pending = state.pending_change(approve.change_id, approve.kind)?;
-        if !are_distinct_principals(pending, &self.command.principal, approve.credential) {
+        let approver = &self.command.principal;
+        let needs_no_approver = state.supports(Feature::SoleOperator)
+            && pending.change.is_open_to_sole_operator()
+            && pending.proposed_by.is_sole_operator()
+            && approver.is_sole_operator();
+        if !needs_no_approver && !are_distinct_principals(pending, approver, approve.credential) {
             return Err(Rejection::SecondPrincipalRequired);
         }
         // Reject the approval if the configuration has changed since the proposal. The approver
@@ -125,7 +131,7 @@ impl Apply<'_> {
                 Event {
                     namespace: Some(terms.namespace.clone()),
                     purposes: terms.purposes.clone(),
-                    ..self.event(EventKind::OverrideBegan, self.approved_detail(&pending.change))
+                    ..self.event(EventKind::OverrideBegan, self.approved_detail(terms))
                 }
             }
         })
@@ -133,12 +139,16 @@ impl Apply<'_> {
 
     /// Returns the event detail for an approved override. From feature level 7 onward, the detail
     /// includes the override's terms.
-    fn approved_detail(&self, change: &ProposedChange) -> Detail {
-        if self.state.supports(Feature::DetailedEvents) {
-            Detail::Proposed(Box::new(change.clone()))
-        } else {
-            Detail::None
+    fn approved_detail(&self, terms: &OverrideTerms) -> Detail {
+        if !self.state.supports(Feature::DetailedEvents) {
+            return Detail::None;
         }
+        let mut terms = terms.clone();
+        // Only the proposal has the reason, because this event outlasts an erasure.
+        if terms.subject.is_some() && self.state.supports(Feature::ErasedReasons) {
+            terms.reason.clear();
+        }
+        Detail::Proposed(Box::new(ProposedChange::Override(terms)))
     }
 
     /// Withdraws a pending change or revokes an override. Neither permits more processing, so no
@@ -239,6 +249,18 @@ impl State {
 
     /// Validates a change against the state. Runs when the change is proposed and again when it is
     /// approved.
+    /// Returns whether `principal` needs a second one for a change that it can request directly.
+    pub fn needs_approval(
+        &self,
+        change: &ProposedChange,
+        principal: &Principal,
+    ) -> Result<bool, Rejection> {
+        if let ProposedChange::Purpose(put) = change {
+            return Ok(self.plan_purpose(put)?.is_some_and(|plan| plan.needs_approval(principal)));
+        }
+        self.widens(change)
+    }
+
     fn check_proposed(&self, change: &ProposedChange) -> Result<(), Rejection> {
         if self.widens(change)? { Ok(()) } else { Err(Rejection::ChangeWidensNothing) }
     }
@@ -246,7 +268,9 @@ impl State {
     /// Returns whether a change can turn a DENY into an ALLOW.
     pub fn widens(&self, change: &ProposedChange) -> Result<bool, Rejection> {
         Ok(match change {
-            ProposedChange::Purpose(put) => self.plan_purpose(put)?.is_some_and(|plan| plan.widens),
+            ProposedChange::Purpose(put) => {
+                self.plan_purpose(put)?.is_some_and(|plan| plan.widens || plan.revives_consents)
+            }
             ProposedChange::SchemaFloor(floor) => floor.version < self.plan_floor(floor)?,
             ProposedChange::Settings(settings) => {
                 self.plan_settings(settings)? == SettingsEffect::Widening
@@ -295,6 +319,7 @@ impl State {
                     regions: current.regions,
                     consent_text: current.consent_text,
                     consent_since: current.consent_since,
+                    earlier_texts: Vec::new(),
                     deciding_type: current.deciding_type,
                 })
             }

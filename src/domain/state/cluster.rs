@@ -49,6 +49,12 @@ impl State {
         self.feature_level() >= feature.level()
     }
 
+    /// Fails with `FeatureLevelNeeded` unless a rule is in effect.
+    pub fn require(&self, feature: Feature) -> Result<(), Rejection> {
+        let needed = feature.level();
+        self.supports(feature).ok_or(Rejection::FeatureLevelNeeded { needed })
+    }
+
     /// Returns whether raising the feature level from `level_before` has enabled a rule.
     pub(super) fn has_gained(&self, feature: Feature, level_before: u32) -> bool {
         level_before < feature.level() && self.supports(feature)

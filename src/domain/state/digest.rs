@@ -69,6 +69,7 @@ impl PartHasher {
             former_names: _,
             removed: _,
             consent_since: _,
+            earlier_texts: _,
         } = purpose;
         let flags = [*default_deny, *essential].map(u8::from);
         let parts = self.part(name.as_str()).part(description).part(flags);
@@ -164,7 +165,9 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
         }
         Body::ErasePerson(erase) => {
             let parts = parts(23).subject(&erase.namespace, &erase.tokens);
-            let reach = u8::from(erase.linked) | u8::from(erase.several_accounts) << 1;
+            let reach = u8::from(erase.linked)
+                | u8::from(erase.several_accounts) << 1
+                | u8::from(erase.whole_person) << 2;
             let options = [reach, erase.related.is_empty().into()];
             (erase.request_id, parts.part(options))
         }

@@ -13,8 +13,8 @@ use refrain_proto::v1::{
 pub use explanation::{ExplainedCheck, identifier_noun};
 pub use purpose_change::{PurposeWarnings, purpose_warnings};
 pub use registry::{
-    change_effect, describe_default, describe_identifier, describe_pending, purpose_annotations,
-    remaining_opt_outs, settings, unseen_services,
+    as_applied, change_effect, describe_default, describe_identifier, describe_pending,
+    purpose_annotations, remaining_opt_outs, settings, unseen_services,
 };
 pub use values::{date_only, day, days, delay, group_digits, pluralize, rfc3339, size, utc_minute};
 

@@ -27,10 +27,12 @@ pub fn purpose_warnings<'a>(
     // `new` may use a former name.
     let name = label(old.name.as_str());
     // An empty text in `new` keeps the current one.
-    if !old.consent_text.is_empty() && !["", &*old.consent_text].contains(&&*new.consent_text) {
+    let is_new_text = !["", &*old.consent_text].contains(&&*new.consent_text);
+    if is_new_text && !old.consent_text.is_empty() {
+        let text = &old.consent_text;
         warnings.consent = Some(format!(
-            "changing the consent text invalidates every earlier consent to {name}; those people \
-             must consent again, and restoring the old text does not bring their consents back"
+            "changing the consent text invalidates every consent to version `{text}` of {name}; \
+             those people must consent again, unless you restore that version"
         ));
     }
     if old.essential || old.allows_more_than(new) {

@@ -54,6 +54,11 @@ pub fn describe_pending(pending: &Pending) -> String {
     }
 }
 
+/// Rewords a line of [`change_effect`] for a change that needs no approval.
+pub fn as_applied(line: &str) -> String {
+    line.replace(" would ", " will ")
+}
+
 /// Describes the effect of a proposed unlink, mark or undo. Returns nothing for other changes.
 pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
     match change {

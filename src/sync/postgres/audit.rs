@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The findings that leave opt-outs unenforced, with their messages. `{}` stands for the names.
-const ERRORS: [(&str, &str); 10] = [
+const ERRORS: [(&str, &str); 11] = [
     ("layout", "the configuration has changed; {setup}"),
     ("policy", "the policy is missing, disabled or changed on {}; {setup}"),
     (
@@ -35,6 +35,10 @@ const ERRORS: [(&str, &str); 10] = [
         "exposed",
         "a restricted role can read opted-out rows in {}; revoke its access or add it to `exempt`",
     ),
+    (
+        "unprotected_table",
+        "a restricted role can read {}, whose rows reference hidden ones; add it to `related_tables` or `exempt`",
+    ),
     ("reader", "{} can access the decisions; revoke the access or add it to `exempt`"),
     ("blind", "a policy hides rows of {} from the connector"),
     (
@@ -48,14 +52,10 @@ const ERRORS: [(&str, &str); 10] = [
 ];
 
 /// The other findings. Each message follows their number, and is followed by their names.
-const WARNINGS: [(&str, &str); 4] = [
+const WARNINGS: [(&str, &str); 3] = [
     (
         "old_script",
         "setup script is outdated, so it can hide allowed rows without an error; apply the output of `refrain sync sql` to",
-    ),
-    (
-        "unprotected_table",
-        "tables reference protected rows, and a restricted role can read them; add them to `related_tables` or `exempt`:",
     ),
     (
         "restore_conflict",

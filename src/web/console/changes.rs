@@ -98,6 +98,12 @@ pub fn reason_input(entered: &str) -> Markup {
     }
 }
 
+/// Renders the button of a change that a node without principals applies at once.
+pub fn submit_button(visitor: &Visitor, action: &str) -> Markup {
+    let is_alone = visitor.caller().principal().is_sole_operator();
+    html! { button.quiet type="submit" { (if is_alone { action } else { "Request approval" }) } }
+}
+
 pub fn buttons(fields: &Fields, needs_approval: bool) -> Markup {
     html! {
         @if needs_approval { div #reason { (reason_input(fields.get("reason"))) } }
@@ -125,9 +131,10 @@ pub async fn propose(
     };
     let response = visitor.send(request).await?;
     Ok(html! {
-        p { "Approval requested. The change takes effect once someone else approves it." }
+        @if response.applied { p { "The change was applied." } }
+        @else { p { "Approval requested. The change takes effect once someone else approves it." } }
         @for line in labels::change_effect(&change, response.unlink_effect.as_ref()) {
-            p { (line) }
+            p { (if response.applied { labels::as_applied(&line) } else { line }) }
         }
     })
 }

@@ -68,6 +68,16 @@ pub fn selected_name(fields: &Fields) -> String {
     }
 }
 
+/// Fails if a form has no namespace, and the visitor is unlikely to mean `default`.
+pub fn check_chosen(visitor: &Visitor, fields: &Fields) -> Result<(), Failure> {
+    if fields.get("namespace").is_empty() { visitor.web.check_implicit_namespace() } else { Ok(()) }
+}
+
+/// Like [`selected_name`], but returns an empty name if the visitor has yet to choose one.
+pub fn chosen_name(visitor: &Visitor, fields: &Fields) -> String {
+    check_chosen(visitor, fields).map_or_default(|()| selected_name(fields))
+}
+
 /// Renders a namespace dropdown, or nothing if there is only one namespace. Falls back to a text
 /// input if the namespaces cannot be listed.
 pub async fn selector(visitor: &Visitor, selected_name: &str) -> Markup {
@@ -77,13 +87,14 @@ pub async fn selector(visitor: &Visitor, selected_name: &str) -> Markup {
             Ok(namespaces) if namespaces.len() == 1 => {}
             Ok(namespaces) => label {
                 "Namespace"
-                select name="namespace" {
+                select name="namespace" required {
+                    @if selected_name.is_empty() { option value="" { "Choose…" } }
                     @for (name, _) in &namespaces {
                         option selected[name == selected_name] { (name) }
                     }
                 }
             },
-            Err(_) => label { "Namespace" input name="namespace" value=(selected_name); },
+            Err(_) => label { "Namespace" input name="namespace" required value=(selected_name); },
         }
     }
 }

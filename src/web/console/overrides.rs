@@ -263,6 +263,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             visitor.send(request).await?;
             return Ok(html! { p { "Override revoked. Opt-outs apply again." } });
         }
+        super::namespaces::check_chosen(&visitor, &fields)?;
         let hours = fields.optional_number("hours")?.ok_or(Input::NumberInvalid)?;
         let request = ProposeOverrideRequest {
             request_id: String::new(),

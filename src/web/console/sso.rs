@@ -123,9 +123,9 @@ pub async fn callback(
         Ok(exchanged) => exchanged,
         Err(error) => return sso_unavailable(&web, &error, &login.next),
     };
-    let lifetime = (now, Millis(now.0 + SESSION_TTL_MS));
+    let until = Millis(now.0 + SESSION_TTL_MS);
     let response =
-        match sso_session::start(&web, &tokens.id_token, &tokens.access_token, lifetime).await {
+        match sso_session::start(&web, &tokens.id_token, &tokens.access_token, until).await {
             Ok(token) => start_session(&web, &token, Some(now), &login.next, encrypted),
             Err(error) => {
                 let why = match &error {

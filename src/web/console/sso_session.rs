@@ -27,9 +27,6 @@ const MAX_CACHED: usize = 1_000;
 /// Maximum size of a user's claims.
 const MAX_CLAIMS_BYTES: usize = 64 << 10;
 
-/// The start and the end of a session.
-type Lifetime = (Millis, Millis);
-
 type Claims = Arc<Map<String, Value>>;
 
 /// The claims and the end of each session, by the hash of its tokens.
@@ -42,13 +39,13 @@ pub async fn start(
     web: &WebState,
     id_token: &str,
     access_token: &str,
-    lifetime: Lifetime,
+    until: Millis,
 ) -> Result<Zeroizing<Vec<u8>>, AuthenticationError> {
     let mut tokens = Zeroizing::new(id_token.as_bytes().to_vec());
-    let mut result = resume(web, &tokens, lifetime).await;
+    let mut result = resume(web, &tokens, until).await;
     if matches!(result, Err(AuthenticationError::ClaimsUnknown { .. })) {
         tokens = format!("{} {id_token}", URL_SAFE_NO_PAD.encode(access_token)).into_bytes().into();
-        result = resume(web, &tokens, lifetime).await;
+        result = resume(web, &tokens, until).await;
     }
     result.map(|_| tokens)
 }
@@ -57,13 +54,13 @@ pub async fn start(
 pub async fn resume(
     web: &WebState,
     tokens: &[u8],
-    lifetime: Lifetime,
+    until: Millis,
 ) -> Result<Caller, AuthenticationError> {
     let principals = &web.parts().principals;
     let mut parts = tokens.rsplit(|byte| *byte == b' ');
     let id_token = parts.next().unwrap_or_default();
     principals.wait_for_key(id_token).await;
-    let result = principals.authenticate_session(id_token, lifetime, &Map::new());
+    let result = principals.authenticate_session(id_token, until, &Map::new());
     let (Err(AuthenticationError::ClaimsUnknown { .. }), Some(access_token)) =
         (&result, parts.next())
     else {
@@ -84,8 +81,8 @@ pub async fn resume(
             Err(_) => return result,
         }
     };
-    let caller = principals.authenticate_session(id_token, lifetime, &claims)?;
-    cache.insert(key, claims, lifetime.1);
+    let caller = principals.authenticate_session(id_token, until, &claims)?;
+    cache.insert(key, claims, until);
     Ok(caller)
 }
 

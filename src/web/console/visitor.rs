@@ -142,11 +142,12 @@ impl FromRequestParts<WebState> for Visitor {
         };
         let (principals, insecure) = (&web.parts().principals, web.parts().insecure);
         let caller = if let Some(contents) = &session
-            && let Some(login_at) = contents.sso_login_at
+            && contents.sso_login_at.is_some()
         {
-            sso_session::resume(web, &contents.token, (login_at, contents.expires_at)).await
+            sso_session::resume(web, &contents.token, contents.expires_at).await
         } else {
-            let credentials = access::credentials(&parts.headers, &parts.extensions, bearer);
+            let credentials =
+                access::credentials(parts.version, &parts.headers, &parts.extensions, bearer);
             principals.authenticate(&credentials, insecure)
         };
         let caller = match caller {
@@ -154,6 +155,7 @@ impl FromRequestParts<WebState> for Visitor {
             // Signing in cannot fix these errors, so show the error instead of the sign-in form.
             Err(
                 error @ (AuthenticationError::NotLoopback
+                | AuthenticationError::OtherUser
                 | AuthenticationError::Proxied { .. }
                 | AuthenticationError::IssuerUnavailable { .. }),
             ) => return Err(sign_in::failure_page(&error.into())),

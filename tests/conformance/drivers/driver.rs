@@ -60,6 +60,7 @@ async fn run(
         identifiers: person.to_vec(),
         purpose: purpose.clone(),
         min_revision: call["min_revision"].as_u64().unwrap_or(0),
+        gpc: call["gpc"] == true,
         ..Default::default()
     };
     let purposes = vec![purpose.clone()];

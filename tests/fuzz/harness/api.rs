@@ -105,6 +105,7 @@ async fn service() -> Service {
         meters: Meters::default(),
         settings: Arc::new(Vec::new),
         accept_loss: None,
+        shared_key: None,
         report_retention: refrain_consensus::Retention { max_age_ms: 60_000, max_bytes: 1 << 22 },
     };
     let consensus = Consensus::start(parts).await.expect("failed to start the node");
@@ -114,6 +115,7 @@ async fn service() -> Service {
         authority: Authority::new(consensus.clone()),
         feed: Feed::new(consensus.journal(), consensus.committed(), drain.clone()),
         token_key,
+        token_key_source: refrain_config::SecretSource::File("token.key".into()),
         token_key_admits_peers: true,
         decision_key: DecisionKey::derive(&[7; 32]),
         link_key: refrain_api::LinkKey::derive(&[7; 32]),

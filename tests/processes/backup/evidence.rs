@@ -36,7 +36,7 @@ async fn key_of(node: &Node, revision: u64) -> Vec<u8> {
     let request = ExportEvidenceKeysRequest {
         from_revision: revision,
         to_revision: revision,
-        recorded_at: 0,
+        ..ExportEvidenceKeysRequest::default()
     };
     let mut client = BackupServiceClient::new(channel(&node.client).unwrap());
     let mut page = client.export_evidence_keys(request).await.unwrap();

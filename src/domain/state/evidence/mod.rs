@@ -31,6 +31,11 @@ use crate::{
 pub use keys::EvidenceKeys;
 
 impl State {
+    /// Returns whether the evidence under a wrapping key is known to be lost for good.
+    pub fn is_abandoned(&self, id: WrappingId) -> bool {
+        id == WrappedKey::MISSING.under || self.is_retired(id)
+    }
+
     /// Returns the revision of the last erasure, or 0 if there has been none.
     #[cfg(any(test, feature = "test-util"))]
     pub fn evidence_erased_at(&self) -> Revision {

@@ -90,6 +90,11 @@ impl State {
             let revoking = self.registry.newly_revoking(&plan.purpose)?;
             plan.widens |= opted_in.any(|(_, purpose, _)| revoking.contains(&purpose));
         }
+        if self.supports(Feature::ConsentVersions)
+            && let Some(current) = self.registry.get(&put.name)
+        {
+            plan.remember_text(current);
+        }
         Ok(Some(plan))
     }
 
@@ -157,6 +162,7 @@ impl State {
                 deciding_type,
                 since_at: _,
                 consent_since: _,
+                earlier_texts,
             } = purpose;
             let parts: [&[u8]; 6] = [
                 &id.to_be_bytes(),
@@ -175,6 +181,7 @@ impl State {
                 || !former_names.is_empty()
                 || !regions.is_empty()
                 || !consent_text.is_empty()
+                || !earlier_texts.is_empty()
                 || deciding_type.is_some();
             if has_extended_fields {
                 sum.add_stored::<leaf::Purpose>(RowTag::PurposeExtension, purpose);
@@ -214,6 +221,7 @@ impl Apply<'_> {
             former_names: _,
             removed: _,
             consent_since: _,
+            earlier_texts: _,
         } = &mut purpose;
         if !*essential && let Some(existing) = self.state.registry.get(name) {
             // Treat an empty field as unchanged, so that an older client that does not send the
@@ -229,7 +237,7 @@ impl Apply<'_> {
             }
         }
         let event = match self.state.plan_purpose(&purpose)? {
-            Some(plan) if plan.widens => {
+            Some(plan) if plan.needs_approval(&self.command.principal) => {
                 let change = format!("the purpose `{}`", purpose.name);
                 return Err(Rejection::WidensAllow { what: change });
             }

@@ -146,6 +146,7 @@ impl State {
             consent_since,
             deciding_type,
             description: _,
+            earlier_texts: _,
             default_deny: _,
             since_at: _,
             removed: _,
@@ -168,6 +169,7 @@ impl State {
                 since: revision,
                 since_at: event.received_at,
                 consent_since: 0,
+                earlier_texts: Vec::new(),
                 deciding_type: deciding_type.as_ref().map(|_| IdentifierType::NONE),
                 ..later.clone()
             });
@@ -210,6 +212,10 @@ impl State {
         }
         if *consent_since == event.revision {
             stricter.consent_since = revision;
+        }
+        // A return to an earlier text must not revive consents.
+        if stricter.consent_text != current.consent_text {
+            stricter.earlier_texts.retain(|earlier| earlier.text != *consent_text);
         }
         (stricter != *current).then_some(stricter)
     }

@@ -63,6 +63,7 @@ fn erase_command(
         counts: None,
         other_identifiers: 0,
         several_accounts: true,
+        whole_person: false,
     }
 }
 

@@ -66,6 +66,11 @@ fn credentials() -> impl Strategy<Value = Credential> {
 pub(super) fn bases() -> impl Strategy<Value = Basis> {
     (credentials(), any::<u32>(), option::of(proposed()), ".{0,9}").prop_map(
         |(credential, max_minutes, baseline, reason)| Basis {
+            people: baseline
+                .iter()
+                .filter_map(ProposedChange::subjects)
+                .flat_map(|(_, tokens)| tokens.to_vec())
+                .collect(),
             reason,
             credential,
             max_minutes,

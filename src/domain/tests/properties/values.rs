@@ -108,6 +108,11 @@ pub(super) fn purposes() -> impl Strategy<Value = Purpose> {
                 regions,
                 consent_text,
                 consent_since: since / 2,
+                earlier_texts: Vec::from_iter((since % 3 == 1).then(|| EarlierText {
+                    text: "v0".to_owned(),
+                    after: since / 4,
+                    until: since / 2,
+                })),
                 deciding_type: (since % 3 == 1).then_some(IdentifierType::EMAIL),
             },
         )

@@ -52,7 +52,8 @@ pub const NAV_ITEM: NavItem = NavItem {
 };
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    let content = content(&visitor, &namespaces::selected_name(&fields), &Fields::default()).await;
+    let content =
+        content(&visitor, &namespaces::chosen_name(&visitor, &fields), &Fields::default()).await;
     visitor.page(&NAV_ITEM, &Notice::None, content)
 }
 

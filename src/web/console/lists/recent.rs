@@ -11,7 +11,7 @@ use refrain_proto::v1::{ListImportsRequest, ListedImport};
 use super::NAV_ITEM;
 use crate::{
     console::{
-        changes::reason_input,
+        changes::{reason_input, submit_button},
         components::{
             DAY, empty_state, if_permitted, names, table, time, unix_timestamp, with_code_spans,
         },
@@ -53,7 +53,7 @@ pub async fn render(
                         input type="hidden" name="namespace" value=(namespace);
                         input type="hidden" name="id" value=(import.import_id);
                         (reason_input(reason))
-                        button.quiet type="submit" { "Request approval" }
+                        (submit_button(visitor, "Undo now"))
                     }
                 }
             }
@@ -74,7 +74,9 @@ pub async fn render(
                     (namespace_input) button.quiet type="submit" { "Show" }
                 }
             }
-            @if !is_permitted {
+            @if namespace.is_empty() {
+                p.none { "Choose a namespace to see its imports." }
+            } @else if !is_permitted {
                 p.none { "You do not have permission to view imports in " (names([namespace])) "." }
             } @else if imports.is_empty() {
                 (empty_state(Icon::LIST, "No imports yet", &html! {
@@ -85,7 +87,7 @@ pub async fn render(
                 (table("Imports", &["Time", "List", "Rows", "Imported by", "Actions"], rows))
             }
         }
-        @if is_permitted {
+        @if is_permitted && !namespace.is_empty() {
             section aria-labelledby="drop" {
                 h2 #drop { "California deletion lists (DROP)" }
                 (deletion_lists(&imports, visitor.now()))

@@ -194,6 +194,7 @@ async fn receive(
     let sizes = (limits::MAX_UPLOAD_BYTES, FIELD_BYTES_MAX);
     let deadline = Instant::now() + limits::UPLOAD_TIMEOUT;
     let (fields, file) = Fields::with_file(&head.headers, body, sizes, deadline).await?;
+    crate::console::namespaces::check_chosen(visitor, &fields)?;
     let namespace = convert::namespace(fields.get("namespace"))?;
     let purposes = convert::purposes(&fields.all("purpose"))?;
     let requirements = Requirements::for_each(permission, &namespace, &purposes);

@@ -15,10 +15,10 @@ use crate::{
 
 pub const PATH: &str = "/console/person/erasure";
 
-/// The names and labels of the checkboxes that widen an erasure.
+/// The names and labels of the checkboxes that change the scope of an erasure.
 const OPTIONS: [(&str, &str); 3] = [
-    ("linked", "Include linked identifiers"),
-    ("related", "Include related namespaces (parent, siblings and children)"),
+    ("named", "Erase only this identifier, and only in this namespace"),
+    ("linked", "Include linked identifiers that others use too"),
     ("accounts", "Include all accounts that share these identifiers"),
 ];
 
@@ -28,12 +28,13 @@ pub fn form(person: &PersonQuery, entered: &Fields) -> Markup {
         details open[is_open] {
             summary { "Erase this person" }
             p { "Use this for a deletion request. It removes the person's consents, evidence, links \
-                and history, and keeps only an opt-out of all purposes. A preview comes first." }
+                and history, and keeps only an opt-out of all purposes. It covers their linked \
+                identifiers and all related namespaces. A preview comes first." }
             form method="post" action=(PATH) {
                 (person.hidden_inputs())
                 input type="hidden" name="erasure" value="yes";
                 @for (name, label) in OPTIONS {
-                    @let is_checked = if is_open { entered.has(name) } else { name == "linked" };
+                    @let is_checked = is_open && entered.has(name);
                     label.tick { input type="checkbox" name=(name) value="yes" checked[is_checked]; (label) }
                 }
                 button.quiet type="submit" { "Preview erasure" }
@@ -52,11 +53,7 @@ fn preview(
     fields: &Fields,
     erasure: &ErasePersonResponse,
 ) -> Markup {
-    let others = [
-        erasure.other_identifiers,
-        erasure.other_namespaces,
-        erasure.needs_several_accounts.into(),
-    ];
+    let is_offered = [false, erasure.other_identifiers > 0, erasure.needs_several_accounts];
     let chosen = html! {
         (person.hidden_inputs())
         @for (name, _) in OPTIONS {
@@ -71,15 +68,15 @@ fn preview(
         }
         @if erasure.needs_several_accounts {
             p { "To erase only one customer, name their account and all of their identifiers in one "
-                code { "refrain erase" } " command, without " code { "--linked" } "." }
+                code { "refrain erase" } " command." }
         }
         form method="post" action=(PATH) {
             (chosen)
             input type="hidden" name="request" value=(erasure.request_id);
             (language_selector(visitor, fields.get("language")))
             div.acts {
-                @for ((name, label), others) in OPTIONS.into_iter().zip(others) {
-                    @if others > 0 { button.quiet type="submit" name=(name) value="yes" { (label) } }
+                @for ((name, label), is_offered) in OPTIONS.into_iter().zip(is_offered) {
+                    @if is_offered && !fields.has(name) { button.quiet type="submit" name=(name) value="yes" { (label) } }
                 }
                 @if !erasure.needs_several_accounts {
                     button.stop type="submit" name="scope" value=(erasure.scope) { "Erase permanently" }
@@ -98,7 +95,8 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
         namespace: person.namespace.clone(),
         identifiers: person.identifiers(),
         linked: fields.has("linked"),
-        related_namespaces: fields.has("related"),
+        related_namespaces: false,
+        whole_person: !fields.has("named"),
         several_accounts: fields.has("accounts"),
         preview: is_preview,
         scope: fields.get("scope").to_owned(),

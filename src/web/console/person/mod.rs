@@ -57,7 +57,9 @@ use super::{
     titles::Titles,
     visitor::Visitor,
 };
-use crate::{WebState, fields::Fields};
+use crate::{WebState, console::namespaces, fields::Fields};
+use axum::routing::MethodRouter;
+use refrain_api::status::Input;
 
 pub const NAV_ITEM: NavItem = NavItem {
     path: PERSON_PATH,
@@ -70,7 +72,7 @@ pub const NAV_ITEM: NavItem = NavItem {
         "refrain processing --email ada@example.com",
         "refrain opt-out --email ada@example.com --all --channel phone --reference TICKET",
         "refrain identifiers link --email ada@example.com --email ada@example.org",
-        "refrain erase --email ada@example.com --linked",
+        "refrain erase --email ada@example.com",
         "POST /v1/{namespace}/preferences:query",
         "POST /v1/{namespace}/processing:query",
         "POST /v1/{namespace}/identifiers:link",
@@ -84,19 +86,29 @@ const LOOK_UP: CallPolicy = GetPreferencesRequest::POLICY;
 /// Returns the page's routes. A GET request to an action URL shows the lookup page.
 pub fn routes() -> Router<WebState> {
     Router::new()
-        .route(NAV_ITEM.path, get(erased(show)).post(erased(show)))
-        .route("/console/person/opt-out", get(erased(show)).post(erased(actions::submit_opt_out)))
-        .route(consent::PATH, get(erased(show)).post(erased(consent::submit)))
-        .route("/console/person/evidence", get(erased(show)).post(erased(actions::read_evidence)))
-        .route("/console/person/erase", get(erased(show)).post(erased(actions::erase_evidence)))
-        .route(
-            documents::CONFIRMATION_PATH,
-            get(erased(show)).post(erased(documents::confirmation)),
-        )
-        .route(unlink::PATH, get(erased(show)).post(erased(unlink::submit)))
-        .route(address::PATH, get(erased(show)).post(erased(address::submit)))
-        .route(erasure::PATH, get(erased(show)).post(erased(erasure::submit)))
-        .route(documents::DOSSIER_PATH, get(erased(show)).post(erased(documents::dossier)))
+        .route(NAV_ITEM.path, action(show))
+        .route("/console/person/opt-out", action(actions::submit_opt_out))
+        .route(consent::PATH, action(consent::submit))
+        .route("/console/person/evidence", action(actions::read_evidence))
+        .route("/console/person/erase", action(actions::erase_evidence))
+        .route(documents::CONFIRMATION_PATH, action(documents::confirmation))
+        .route(unlink::PATH, action(unlink::submit))
+        .route(address::PATH, action(address::submit))
+        .route(erasure::PATH, action(erasure::submit))
+        .route(documents::DOSSIER_PATH, action(documents::dossier))
+}
+
+/// Returns the route of a form. Without a required namespace, it only shows the lookup page.
+fn action<F>(submit: fn(Visitor, Fields) -> F) -> MethodRouter<WebState>
+where
+    F: Future<Output = Response> + Send + 'static,
+{
+    get(erased(show)).post(erased(move |visitor: Visitor, fields: Fields| async move {
+        match namespaces::check_chosen(&visitor, &fields) {
+            Ok(()) => submit(visitor, fields).await,
+            Err(_) => show(visitor, fields).await,
+        }
+    }))
 }
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
@@ -108,6 +120,8 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
             state.namespaces().find(|name| may_check(name.as_str())).map(ToString::to_string)
         });
         person.namespace = own.unwrap_or(person.namespace);
+    } else {
+        person.namespace = namespaces::chosen_name(&visitor, &fields);
     }
     render_person(&visitor, &person, &fields, Notice::None).await
 }
@@ -131,6 +145,8 @@ async fn render_person(
              them, or download a confirmation."
         };
         Ok(html! { section { (empty_state(Icon::PERSON, "Find a person", &next_step)) } })
+    } else if person.namespace.is_empty() {
+        Err(Input::NamespaceRequired.into())
     } else if person.kind.is_empty() {
         Ok(type_question(person))
     } else {
@@ -218,7 +234,7 @@ async fn lookup_result(
                     (consent::form(visitor, person, &preferences, (&purposes, &others), entered))
                 }
                 @if can_link { (address::form(person, entered)) }
-                @if can_unlink { (unlink::form(person, entered)) }
+                @if can_unlink { (unlink::form(visitor, person, entered)) }
                 @if can_erase { (erase_form(person)) }
                 @if can_erase_person { (erasure::form(person, entered)) }
             }

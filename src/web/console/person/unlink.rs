@@ -12,7 +12,7 @@ use crate::{
 
 pub const PATH: &str = "/console/person/unlink";
 
-pub fn form(person: &PersonQuery, entered: &Fields) -> Markup {
+pub fn form(visitor: &Visitor, person: &PersonQuery, entered: &Fields) -> Markup {
     let is_open = entered.has("unlink");
     html! {
         details open[is_open] {
@@ -32,7 +32,7 @@ pub fn form(person: &PersonQuery, entered: &Fields) -> Markup {
                     }
                 }
                 (changes::reason_input(if is_open { entered.get("reason") } else { "" }))
-                button.quiet type="submit" { "Request approval" }
+                (changes::submit_button(visitor, "Unlink now"))
             }
         }
     }

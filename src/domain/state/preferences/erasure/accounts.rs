@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::scope::ErasureScope;
+use super::{scope::ErasureScope, whole_person::WholePerson};
 use crate::state::preferences::Key;
 use crate::state::preferences::people::graph::Graph;
 use crate::state::{State, registry::NamespaceId};
@@ -12,26 +12,34 @@ use crate::{
 };
 
 /// The members of a graph that one consent or one person's links name in a namespace.
-struct Group {
+pub(super) struct Group {
     namespace: NamespaceId,
-    members: Vec<usize>,
+    pub members: Vec<usize>,
     /// The revision of a consent's evidence.
-    evidence: Option<Revision>,
+    pub evidence: Option<Revision>,
 }
 
 /// A member, with a namespace if it is an account ID that means someone else in another one.
-type Node = (usize, Option<NamespaceId>);
+pub(super) type Node = (usize, Option<NamespaceId>);
 
 /// Everything that is known about the people whom an erasure could reach.
-struct Customers {
-    graph: Graph,
-    groups: Vec<Group>,
+pub(super) struct Customers {
+    pub graph: Graph,
+    pub groups: Vec<Group>,
     /// The numbers and devices that may have several users.
-    shared: BTreeSet<usize>,
+    pub shared: BTreeSet<usize>,
     /// The numbers that are known to have joined two people who are still linked.
     joining: BTreeSet<usize>,
     /// The account IDs that two namespaces use with different addresses.
     colliding: BTreeSet<usize>,
+}
+
+/// The customer whom a request names.
+pub(super) struct Customer<'a> {
+    pub own: BTreeSet<Node>,
+    /// The groups that are not certainly the customer's.
+    pub others: Vec<&'a Group>,
+    pub named_accounts: usize,
 }
 
 impl State {
@@ -51,16 +59,13 @@ impl State {
         let id = self.namespaces.id(&erase.namespace)?;
         let reached = [&scope.0[..], &self.denied_in_children(id, erase)].concat();
         let all = Customers::new(self, id, erase, &reached)?;
-        let mut named = all.find(self, &[(erase.namespace.clone(), erase.tokens.clone())])?;
-        let named_accounts = all.of_type(named.iter().map(|(at, _)| *at), &IdentifierType::ACCOUNT);
-        let in_relatives = all.find(self, &[&erase.related[..], &erase.children].concat())?;
-        named.extend(in_relatives.into_iter().filter(|(_, within)| within.is_none()));
-        let (own, others) = all.customer(&named, !named_accounts.is_empty());
+        let Customer { own, others, named_accounts } = all.requested_by(self, erase)?;
 
         let reached = all.find(self, &reached)?;
         let erased = all.find(self, &scope.0)?;
         if all.reaches_stranger(&reached, &own)
-            || all.accounts_at_stake(self, scope, &erased, &own) > named_accounts.len().max(1)
+            || all.accounts_at_stake(self, scope, &erased, &own) > named_accounts.max(1)
+            || erase.whole_person && WholePerson::new(self, erase)?.is_ambiguous()
         {
             return Err(Rejection::SeveralAccounts);
         }
@@ -85,7 +90,7 @@ impl State {
 }
 
 impl Customers {
-    fn new(
+    pub fn new(
         state: &State,
         home: NamespaceId,
         erase: &ErasePerson,
@@ -126,6 +131,20 @@ impl Customers {
         all.find_shared(state);
         all.colliding = all.colliding_accounts();
         Ok(all)
+    }
+
+    pub fn requested_by(
+        &self,
+        state: &State,
+        erase: &ErasePerson,
+    ) -> Result<Customer<'_>, Rejection> {
+        let mut named = self.find(state, &[(erase.namespace.clone(), erase.tokens.clone())])?;
+        let named_accounts =
+            self.of_type(named.iter().map(|(at, _)| *at), &IdentifierType::ACCOUNT).len();
+        let in_relatives = self.find(state, &[&erase.related[..], &erase.children].concat())?;
+        named.extend(in_relatives.into_iter().filter(|(_, within)| within.is_none()));
+        let (own, others) = self.customer(&named, named_accounts > 0);
+        Ok(Customer { own, others, named_accounts })
     }
 
     fn find_shared(&mut self, state: &State) {
@@ -172,7 +191,7 @@ impl Customers {
     }
 
     /// Returns one member for each identifier of a type.
-    fn of_type(
+    pub fn of_type(
         &self,
         members: impl Iterator<Item = usize>,
         name: &IdentifierType,
@@ -184,11 +203,11 @@ impl Customers {
         members.filter(matches).collect()
     }
 
-    fn node(&self, id: NamespaceId, at: usize) -> Node {
+    pub fn node(&self, id: NamespaceId, at: usize) -> Node {
         (at, self.colliding.contains(&at).then_some(id))
     }
 
-    fn nodes<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = Node> + 'a {
+    pub fn nodes<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = Node> + 'a {
         group.members.iter().map(|at| self.node(group.namespace, *at))
     }
 
@@ -208,7 +227,7 @@ impl Customers {
 
     /// Returns whether a group certainly names one person. Links do not record which request made
     /// them, so a shared number may have joined two.
-    fn is_one_person(&self, Group { members, evidence, .. }: &Group) -> bool {
+    pub fn is_one_person(&self, Group { members, evidence, .. }: &Group) -> bool {
         let addresses = self.of_type(members.iter().copied(), &IdentifierType::EMAIL).len();
         let may_join =
             |at: &usize| self.joining.contains(at) || addresses > 1 && self.shared.contains(at);

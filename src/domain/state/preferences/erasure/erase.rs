@@ -63,6 +63,11 @@ impl State {
             self.erasures.get(&key).map_or(0, |before| before.opt_out)
         } else {
             self.forget_choices(key, event);
+            if self.supports(Feature::ErasedReasons)
+                && let Some(namespace) = &event.namespace
+            {
+                self.forget_reasons(namespace, key.token());
+            }
             0
         };
         let kind = StatementKind::Erasure;

@@ -130,6 +130,8 @@ pub struct ErasedSubjects {
     namespaces: Arc<Namespaces>,
     /// Whether an event can be removed although it names a device that is not erased.
     ignores_devices: bool,
+    /// Whether proposals about an erased person can be removed.
+    pub(super) erases_reasons: bool,
 }
 
 impl ErasedSubjects {
@@ -141,6 +143,11 @@ impl ErasedSubjects {
 
     pub fn tokens(&self) -> impl Iterator<Item = Token> {
         self.erasures.table.iter().map(|((_, token), _)| token)
+    }
+
+    /// Returns the revision of each token's latest erasure, in arbitrary order.
+    pub fn revisions(&self) -> impl Iterator<Item = Revision> {
+        self.erasures.table.iter().map(|(_, erased)| erased.revision)
     }
 
     /// Returns whether a token was erased after an event in the token's namespace.
@@ -162,6 +169,9 @@ impl ErasedSubjects {
         event: &'a Event,
         also: &[Token],
     ) -> Option<Vec<&'a SubjectToken>> {
+        if self.hides_proposal(event, also) {
+            return Some(Vec::new());
+        }
         // No link leads to the token of all zero-padded spellings either.
         let is_device = |SubjectToken { identifier_type: name, .. }: &SubjectToken| {
             name.is_device() || *name == IdentifierType::PADDED
@@ -182,6 +192,7 @@ impl State {
             erasures: self.erasures.clone(),
             namespaces: Arc::clone(&self.namespaces),
             ignores_devices: self.supports(Feature::Inheritance),
+            erases_reasons: self.supports(Feature::ErasedReasons),
         }
     }
 }

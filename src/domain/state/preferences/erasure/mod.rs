@@ -4,4 +4,6 @@ mod accounts;
 mod devices;
 pub mod erase;
 pub mod erased;
+mod reasons;
 pub mod scope;
+mod whole_person;

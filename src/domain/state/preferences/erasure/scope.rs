@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use sha2::{Digest as _, Sha256};
 
+use super::whole_person::WholePerson;
 use crate::state::preferences::people::{graph::Graph, links::Identifier};
 use crate::state::preferences::store::record::{Key, Layer, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{
-    ErasePerson, IdentifierType, Millis, Namespace, Rejection, SubjectToken, Token, TokenRole,
-    TokensByNamespace,
+    ErasePerson, Feature, IdentifierType, Millis, Namespace, Rejection, SubjectToken, Token,
+    TokenRole, TokensByNamespace,
 };
 
 /// The tokens that an erasure covers, by namespace.
@@ -40,6 +41,15 @@ impl State {
         }
         if self.is_in_family(self.namespaces.id(&erase.namespace)?) {
             self.add_family(erase, &mut scope)?;
+        }
+        if erase.whole_person {
+            self.require(Feature::WholePerson)?;
+            let person = WholePerson::new(self, erase)?;
+            for (name, tokens) in &mut scope {
+                let id = self.namespaces.id(name)?;
+                tokens.retain(|one| erase.several_accounts || !person.is_namesake(id, one.token));
+                self.add_person(id, person.graph(), &person.members(id), tokens);
+            }
         }
         Ok(ErasureScope(scope))
     }
@@ -126,37 +136,46 @@ impl State {
             graph.named.clone()
         };
         for (name, tokens) in scope {
-            let id = self.namespaces.id(name)?;
-            self.add_members(id, &graph, &members, tokens);
-            // An unshared link is usually in the parent too, so count its identifiers only once.
-            for member in members.iter().map(|at| &graph.members[*at]) {
-                let is_twin = |one: &&mut SubjectToken| {
-                    one.identifier_type == member.subject.identifier_type
-                        && self.is_borrowed(id, one)
-                };
-                if member.shared.is_none()
-                    && member.subject.role == TokenRole::Primary
-                    && member.own.iter().any(|key| key.namespace() == id)
-                    && let Some(twin) = tokens.iter_mut().find(is_twin)
-                {
-                    twin.role = TokenRole::Alternate;
-                }
-            }
-            // A child would otherwise inherit the person's opt-outs again under the shared token.
-            for member in members.iter().map(|at| &graph.members[*at]) {
-                if let Some(token) = member.shared.map(|key| key.token())
-                    && self.child_tokens(id, token).next().is_none()
-                    && tokens.iter().all(|one| one.token != token)
-                {
-                    tokens.push(SubjectToken {
-                        token,
-                        role: TokenRole::Alternate,
-                        ..member.subject.clone()
-                    });
-                }
-            }
+            self.add_person(self.namespaces.id(name)?, &graph, &members, tokens);
         }
         Ok(())
+    }
+
+    /// Adds all tokens under which a namespace could store the members of a person.
+    fn add_person(
+        &self,
+        id: NamespaceId,
+        graph: &Graph,
+        members: &[usize],
+        tokens: &mut Vec<SubjectToken>,
+    ) {
+        self.add_members(id, graph, members, tokens);
+        // An unshared link is usually in the parent too, so count its identifiers only once.
+        for member in members.iter().map(|at| &graph.members[*at]) {
+            let is_twin = |one: &&mut SubjectToken| {
+                one.identifier_type == member.subject.identifier_type && self.is_borrowed(id, one)
+            };
+            if member.shared.is_none()
+                && member.subject.role == TokenRole::Primary
+                && member.own.iter().any(|key| key.namespace() == id)
+                && let Some(twin) = tokens.iter_mut().find(is_twin)
+            {
+                twin.role = TokenRole::Alternate;
+            }
+        }
+        // A child would otherwise inherit the person's opt-outs again under the shared token.
+        for member in members.iter().map(|at| &graph.members[*at]) {
+            if let Some(token) = member.shared.map(|key| key.token())
+                && self.child_tokens(id, token).next().is_none()
+                && tokens.iter().all(|one| one.token != token)
+            {
+                tokens.push(SubjectToken {
+                    token,
+                    role: TokenRole::Alternate,
+                    ..member.subject.clone()
+                });
+            }
+        }
     }
 
     fn add_members(

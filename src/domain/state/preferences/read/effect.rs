@@ -42,7 +42,7 @@ impl State {
             let (_, merged) = subject.first.as_ref()?;
             let view = self.identifier_view(namespace, &tokens, merged, self.evaluation_time(at));
             effect.ended = stored.valid_until.is_some_and(|end| end <= view.at)
-                || stored.revision <= self.registry.consent_since(id)
+                || self.registry.outdates(id, stored.revision)
                 || self.denial_at(view, id, &|_| true).is_some();
         }
         let service = ServiceName::parse("").ok()?;

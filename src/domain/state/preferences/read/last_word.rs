@@ -154,7 +154,7 @@ impl State {
             record.opts_in()
                 && is_relevant(record.purpose())
                 && record.valid_until().is_none_or(|end| end > address.view.at)
-                && record.revision() > registry.consent_since(record.purpose())
+                && !registry.outdates(record.purpose(), record.revision())
         });
         let consent = |record: &Statement| Consent {
             record: *record,

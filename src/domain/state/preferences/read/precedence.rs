@@ -225,16 +225,17 @@ impl<'a> RecordView<'a> {
         let revokes = |opt_in: Option<&Statement>, record| {
             opt_in.is_some_and(|opt_in| opt_in.revokes(record))
         };
-        let mut consent_since = 0;
         let mut has_parts = false;
         // Walk from the purpose up to the root. In this order, every opt-in seen so far is for the
         // current record's purpose or for a more specific one.
         //
         // For each purpose, read the person's stated preference before the browser signal, so that
         // a newer opt-in can take precedence over a signal for the same purpose.
-        for step in registry.path(purpose) {
-            consent_since = consent_since.max(registry.consent_since(step));
-            let outdated = |record: &Statement| record.revision() <= consent_since;
+        for (depth, step) in registry.path(purpose).enumerate() {
+            let outdated = |record: &Statement| {
+                let mut walked = registry.path(purpose).take(depth + 1);
+                walked.any(|id| registry.outdates(id, record.revision()))
+            };
             let has_expired =
                 |record: &Statement| record.valid_until().is_some_and(|until| until <= self.at);
             let own = self.own.selected(Selector::stated(step)).into_iter();

@@ -137,7 +137,7 @@ impl Records {
     fn put_statement(&mut self, registry: &Registry, key: Key, mut record: Statement) {
         if let Some(&old) = self.get(&key).selected(record.selector()) {
             let can_deny = match old.kind() {
-                StatementKind::OptIn => old.revision() <= registry.consent_since(old.purpose()),
+                StatementKind::OptIn => registry.outdates(old.purpose(), old.revision()),
                 kind => matches!(kind, StatementKind::OptInUntil | StatementKind::Unconfirmed),
             };
             if record.opts_in() && old.kind() == StatementKind::OptOut {

@@ -1,6 +1,7 @@
 //! The namespace table, which has one slot for each namespace and for each imported list.
 
 mod family;
+mod in_use;
 mod settings;
 mod slots;
 mod types;

@@ -220,6 +220,7 @@ impl Script {
             counts: self.one_in(2).then_some(EventCounts { removed: 3, kept: 1 }),
             other_identifiers: self.pick(&[0, 2]),
             several_accounts: self.state.supports(Feature::Inheritance) && self.one_in(2),
+            whole_person: self.since(20, 2),
         };
         if self.one_in(3) {
             let family = NAMESPACES[..3].iter().map(|text| Namespace::parse(text).unwrap());

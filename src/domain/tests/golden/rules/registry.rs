@@ -218,13 +218,18 @@ impl Script {
     fn propose_change(&mut self, change: ProposedChange) {
         let is_override = change.kind() == ChangeKind::Override;
         let has_reason = !is_override && self.since(7, 2);
-        self.send(Body::Propose(Propose {
+        let propose = Body::Propose(Propose {
             request_id: self.request_id(),
             change,
             max_minutes: if is_override { 60 } else { 0 },
             credential: (!self.one_in(8)).then_some(Credential([1; 16])),
             reason: if has_reason { "A mistake." } else { "" }.to_owned(),
-        }));
+        });
+        if self.since(20, 4) {
+            self.send_as("local", propose);
+        } else {
+            self.send(propose);
+        }
     }
 
     pub fn propose(&mut self) {
@@ -254,6 +259,7 @@ impl Script {
                 credential: Some(Credential([if self.one_in(25) { 1 } else { 2 }; 16])),
             };
             let principal = if self.one_in(25) { "proposer" } else { "approver" };
+            let principal = if self.since(20, 3) { "local" } else { principal };
             self.send_as(principal, Body::Approve(approve));
         }
     }

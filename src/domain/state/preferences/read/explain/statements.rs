@@ -237,7 +237,7 @@ impl<'a> Statements<'a> {
             let below = state.registry.path(evaluation.id).take_while(|id| *id != record.purpose());
             let mut steps = below.chain([record.purpose()]);
             let has_ended = record.valid_until().is_some_and(|end| end <= evaluation.at)
-                || steps.any(|id| record.revision() <= state.registry.consent_since(id));
+                || steps.any(|id| state.registry.outdates(id, record.revision()));
             if has_ended { Kind::EndedConsent } else { Kind::Consent }
         } else if record.is_bounce() {
             Kind::Bounce
