@@ -386,8 +386,9 @@ def evaluate(expression: str) -> int:
 def limit_value(name: str, expression: str) -> str:
     if "..=" in expression:
         return " to ".join(f"{evaluate(bound):,}" for bound in expression.split("..="))
-    if duration := re.fullmatch(r"Duration::from_(secs|millis)\((.*)\)", expression):
-        return f"{evaluate(duration[2]):,} {'s' if duration[1] == 'secs' else 'ms'}"
+    if duration := re.fullmatch(r"Duration::from_(hours|mins|secs|millis)\((.*)\)", expression):
+        unit = {"hours": "h", "mins": "min", "secs": "s", "millis": "ms"}[duration[1]]
+        return f"{evaluate(duration[2]):,} {unit}"
     value = evaluate(expression)
     units = {"BYTES": {"MiB": 1 << 20, "KiB": 1 << 10}, "MS": {"h": 3_600_000, "min": 60_000, "s": 1_000}}
     for unit, size in units.get(name.rpartition("_")[2], {}).items():

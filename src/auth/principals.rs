@@ -239,9 +239,9 @@ impl Principals {
     /// If principals are configured, credentials are required even over loopback. The access token
     /// is used if present, and the client certificate otherwise.
     ///
-    /// If no principals are configured, the caller is identified by its remote address: root and the
-    /// node's own user are `local` over loopback, and other callers are `anonymous` if `insecure`
-    /// is set. Both have every permission except `override`.
+    /// If no principals are configured, the caller is identified by its remote address: root and
+    /// the node's own user are `local` over loopback, and other callers are `anonymous` if
+    /// `insecure` is set. Both have every permission except `override`.
     pub fn authenticate(
         &self,
         presented: &PresentedCredentials<'_>,

@@ -61,6 +61,14 @@ fn without_principals_remote_callers_need_insecure() {
 }
 
 #[test]
+fn another_user_of_the_machine_is_not_local() {
+    let presented = PresentedCredentials { is_other_user: true, ..from_address(LOOPBACK) };
+    let authenticate = |insecure| Principals::default().authenticate(&presented, insecure);
+    assert_eq!(authenticate(false).unwrap_err(), AuthenticationError::OtherUser);
+    assert_eq!(authenticate(true).unwrap().principal().as_str(), "anonymous");
+}
+
+#[test]
 fn proxied_request_is_never_local() {
     let unconfigured = Principals::default();
     let proxied = |address| PresentedCredentials { proxied: Some("via"), ..from_address(address) };
@@ -332,14 +340,12 @@ fn override_requires_two_permitted_principals() {
 }
 
 #[test]
-fn unauthenticated_caller_cannot_propose_or_approve() {
+fn unauthenticated_caller_cannot_widen_a_purpose_or_approve_an_override() {
     let unconfigured = Principals::default();
     for remote in [LOOPBACK, REMOTE] {
         let caller = unconfigured.authenticate(&from_address(remote), true).unwrap();
-        for step in [approval(ChangeKind::Registry), proposal_of("profiling")] {
-            let rejected = authorize(&caller, &step, None).unwrap_err();
-            assert_eq!(rejected, AuthorizationError::Rejected(Rejection::SecondPrincipalRequired));
-        }
+        let rejected = authorize(&caller, &proposal_of("profiling"), None).unwrap_err();
+        assert_eq!(rejected, AuthorizationError::Rejected(Rejection::SecondPrincipalRequired));
         let rejected = authorize(&caller, &approval(ChangeKind::Override), None).unwrap_err();
         assert!(matches!(rejected, AuthorizationError::Denied(_)));
     }

@@ -28,6 +28,9 @@ pub struct Manifest {
     /// The encrypted token key in hex, if the node generated it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_key: Option<String>,
+    /// Whether the node generated the token key, but did not export it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_token_key: bool,
     /// Public keys (`age1...`) that the backup is encrypted to. Empty in manifests from older
     /// versions.
     #[serde(default)]
@@ -132,7 +135,7 @@ pub struct ObjectInfo {
 impl Manifest {
     pub fn new(
         (cluster_id, key_fingerprint): (String, String),
-        token_key: Option<String>,
+        (token_key, lacks_token_key): (Option<String>, bool),
         recipients: BTreeSet<String>,
         written_at_ms: u64,
         (state, base): (StateInfo, Option<StateInfo>),
@@ -144,6 +147,7 @@ impl Manifest {
             cluster_id,
             key_fingerprint,
             token_key,
+            lacks_token_key,
             recipients,
             written_at_ms,
             state,

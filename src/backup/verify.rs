@@ -19,6 +19,8 @@ pub struct VerifiedBackup {
     /// The number of those whose keys the cluster had already lost for good.
     pub abandoned_keys: u64,
     pub has_token_key: bool,
+    /// Whether the token key is missing although the node generated it.
+    pub lacks_token_key: bool,
 }
 
 /// Verifies a backup without contacting a cluster.
@@ -102,6 +104,7 @@ pub async fn verify(
         missing_keys: missing.len() as u64,
         abandoned_keys: missing.intersection(&abandoned).count() as u64,
         has_token_key,
+        lacks_token_key: reader.manifest.lacks_token_key,
     })
 }
 

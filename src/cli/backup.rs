@@ -27,7 +27,7 @@ enum BackupCommand {
     /// Verify the integrity of a backup offline
     ///
     /// Decrypts the backup and recomputes the journal's Merkle root and the state hash. Fails if
-    /// evidence keys are missing.
+    /// evidence keys or a generated token key are missing.
     Verify(VerifyArgs),
     /// Generate a backup key and print its recipient (public key)
     Key {
@@ -230,7 +230,7 @@ impl VerifyArgs {
             "verified the backup of cluster {cluster} up to revision {}",
             group_digits(revision)
         );
-        if !verified.has_token_key {
+        if !verified.has_token_key && !verified.lacks_token_key {
             output.note("note: a restore also needs the token key, which is not in the backup");
         }
         let json = json!({
@@ -240,10 +240,14 @@ impl VerifyArgs {
             "has_token_key": verified.has_token_key,
         });
         output.show(text, json)?;
+        let advice = "run `refrain backup` again, with the `backup` and `evidence` permissions";
+        if verified.lacks_token_key {
+            let message = "the backup lacks the token key that the node generated, so it cannot be \
+                restored without the node's disk";
+            return Err(CommandError::data(message).advise(advice));
+        }
         if verified.missing_keys > verified.abandoned_keys {
-            return Err(CommandError::data(missing_keys(verified.missing_keys)).advise(
-                "run `refrain backup` again, with the `backup` and `evidence` permissions",
-            ));
+            return Err(CommandError::data(missing_keys(verified.missing_keys)).advise(advice));
         }
         if verified.missing_keys > 0 {
             output.note(format!("warning: {}", missing_keys(verified.missing_keys)));

@@ -215,6 +215,10 @@ impl From<Error> for CommandError {
             }
             "WIDENS_ALLOW" => advice
                 .push("add --propose, then have another principal approve the change".to_owned()),
+            "NAMESPACE_REQUIRED" => advice.push(
+                "pass --namespace or set REFRAIN_NAMESPACE; `refrain namespace list` shows the names"
+                    .to_owned(),
+            ),
             "EXPRESSED_AT_REQUIRED" => advice.push(
                 "specify when the person consented with --said-at TIME, such as 2026-01-31 (the \
                  date on the form) or 7d (a week ago)"
@@ -244,7 +248,7 @@ impl From<Error> for CommandError {
             let metadata = |name| error.metadata().get(name).map_or("", String::as_str);
             advice.push(format!(
                 "the valid opt-outs in the request were applied (event {}, revision {}); fix the \
-                 rest of the request and run the command again",
+                 error and run the command again",
                 metadata("event_id"),
                 metadata("revision"),
             ));
@@ -296,7 +300,7 @@ fn outcome(error: &Error) -> &'static str {
 }
 
 fn status_of(error: &Error) -> u8 {
-    if error.reason() == reason::SETTING_INVALID {
+    if matches!(error.reason(), reason::SETTING_INVALID | "NAMESPACE_REQUIRED") {
         return exit::USAGE;
     }
     match error.code() {
@@ -306,7 +310,7 @@ fn status_of(error: &Error) -> u8 {
         | Code::PermissionDenied
         | Code::Unauthenticated => exit::REJECTED,
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled
-            if error.outcome() == Outcome::NotApplied =>
+            if error.outcome() == Outcome::NotApplied || !error.opted_out().is_empty() =>
         {
             exit::UNAVAILABLE
         }

@@ -148,8 +148,10 @@ fn unreadable_source_is_named_in_error() {
 fn non_loopback_listener_requires_tls_or_insecure() {
     for listener in ["--listen", "--public-listen"] {
         let message = load_error(&[listener, "192.0.2.1:7404"], &[]);
-        assert!(message.contains("pass --insecure"), "{message}");
+        assert!(message.contains("--insecure"), "{message}");
         load(&[listener, "192.0.2.1:7404", "--tls-cert", "node.pem"], &[]).expect("config");
+        let plain = load(&[listener, "192.0.2.1:7404", "--allow-plaintext"], &[]).expect("config");
+        assert!(!plain.insecure);
     }
     load(&["--peer-listen", "192.0.2.1:7401"], &[]).expect("peer connections are always encrypted");
     let message = load_error(&["--tls-key", "node.key"], &[]);

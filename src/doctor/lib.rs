@@ -349,15 +349,6 @@ mod tests {
     }
 
     #[test]
-    fn journal_must_be_complete_on_some_node() {
-        let mut nodes =
-            [1, 2, 3].map(|id| Member { revision: 900, journal_events: 132, ..node(id, "64") });
-        assert!(found(&nodes, None)[0].1.contains("complete journal"));
-        nodes[2].journal_events = 900;
-        assert_eq!(found(&nodes, None), []);
-    }
-
-    #[test]
     fn only_two_voters_are_noted() {
         let mut nodes = [1, 2, 3].map(|id| node(id, "64"));
         for (index, notes) in [(0, 0), (1, 1), (2, 0)] {
@@ -376,18 +367,6 @@ mod tests {
             let finding = caller_skew(&status, 1_700_000_000 + offset);
             assert_eq!(finding.map(|(severity, _)| severity), fails.then_some(Severity::Fix));
         }
-    }
-
-    #[test]
-    fn unreadable_evidence_is_noted() {
-        let status = StatusResponse {
-            members: vec![node(1, "64")],
-            unreadable_evidence: 2,
-            ..StatusResponse::default()
-        };
-        let found = examine(&status, None);
-        let [(Severity::Note, message)] = &found[..] else { panic!("{found:?}") };
-        assert!(message.contains("2 of the opt-ins"), "{message}");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Recovers opt-outs and erasures that exist only in a stopped node's data directory, and sends them to the
-//! cluster.
+//! Recovers opt-outs and erasures that exist only in a stopped node's data directory, and sends
+//! them to the cluster.
 
 mod committed;
 mod erasures;

@@ -349,7 +349,7 @@ async fn purpose_form_confirms_new_consent_text_and_rejects_ineffective_input() 
         ("rule=deny&denied_in=Europe", "Unknown region"),
         ("rule=deny&denied_in=US&allowed_in=US", "list each region once"),
         ("rule=essential&denied_in=EU", "leave the regional defaults"),
-        ("rule=deny&consent_text=v2", "invalidates every earlier consent"),
+        ("rule=deny&consent_text=v2", "invalidates every consent to version"),
         ("rule=deny&consent_text=v3&confirmed_text=v2", "Nothing has changed yet"),
     ] {
         let form = format!("name=sale&what=save&{form}");

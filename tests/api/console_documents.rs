@@ -233,14 +233,15 @@ async fn lookup_reveals_only_permitted_namespaces() {
         let form = format!("{ADA_FORM}&namespace={name}&what=all");
         (root.post("/console/person/opt-out", &form).await).assert_status(200);
     }
-    (root.post("/console/person", ADA_FORM).await).assert_contains("3 other namespaces");
+    let lookup = format!("{ADA_FORM}&namespace=default");
+    (root.post("/console/person", &lookup).await).assert_contains("3 other namespaces");
     let clerk = Browser::signed_in(&node, "clerk").await;
-    let page = clerk.post("/console/person", ADA_FORM).await;
+    let page = clerk.post("/console/person", &lookup).await;
     page.assert_contains("View in shop");
     for hidden in ["clinic", "bank", "did not search", "Add or replace"] {
         assert!(!page.body.contains(hidden), "{hidden}");
     }
-    let form = format!("{ADA_FORM}&new_type=account&new=7&confirmed=yes");
+    let form = format!("{lookup}&new_type=account&new=7&confirmed=yes");
     (clerk.post("/console/person/address", &form).await).assert_status(403);
 }
 

@@ -251,7 +251,7 @@ async fn list_actions_require_the_permission_for_their_namespace_and_purpose() {
     post_file(&node, target, &fields, LIST).await;
     let page = staff.get("/console/lists?namespace=shop").await.body;
     assert!(page.contains("Imported by") && !page.contains("Undo import"), "{page}");
-    let page = staff.get("/console/lists").await.body;
+    let page = staff.get("/console/lists?namespace=default").await.body;
     assert!(page.contains("permission to view imports"), "{page}");
     for namespace in ["shop", "missing"] {
         let id = request_id();

@@ -37,16 +37,18 @@ async fn rejected_period_stays_in_the_form() {
 }
 
 #[tokio::test]
-async fn rejected_undo_keeps_its_reason() {
+async fn undo_keeps_a_rejected_reason_and_needs_no_approver_without_principals() {
     let node = Node::start().await;
     let fields = [("purpose", "sale"), ("what", "import")];
     post_file(&node, (IMPORT_PATH, ""), &fields, b"email\nada@example.com\n").await;
     let imports = get(&node, "/v1/default/imports").await.ok();
     let id = imports["imports"][0]["import_id"].as_str().unwrap();
-    // A node without principals rejects every proposal.
-    let form = format!("id={id}&reason=Wrong+file");
-    let page = Browser::new(&node).post("/console/lists", &form).await;
-    assert_contains(&page.body, &["<details open>", r#"value="Wrong file""#]);
+    let browser = Browser::new(&node);
+    let reason = "Wrong file. ".repeat(200);
+    let page = browser.post("/console/lists", &format!("id={id}&reason={reason}")).await;
+    assert_contains(&page.body, &["<details open>", r#"value="Wrong file. Wrong"#]);
+    let page = browser.post("/console/lists", &format!("id={id}&reason=Wrong+file")).await;
+    page.assert_contains("The change was applied");
 }
 
 #[tokio::test]

@@ -271,6 +271,9 @@ async fn console_previews_before_it_erases() {
     let page = browser.post("/console/person/erase", &person).await;
     page.assert_contains("stay in force");
     page.assert_contains("Evidence erased");
+    let whole = browser.post("/console/person/erasure", &person).await;
+    whole.assert_contains("1 account ID, 1 email address");
+    let person = format!("{person}&named=yes");
     let preview = browser.post("/console/person/erasure", &person).await;
     preview.assert_contains("not covered: 1 linked identifier");
     assert!(!preview.body.contains("different people"));
@@ -381,7 +384,7 @@ async fn preview_warns_about_several_accounts() {
         let link = json!({ "identifiers": [email(ADA), { "type": "account", "value": value }] });
         post(&node, "default/identifiers:link", &link).await;
     }
-    let form = format!("who={ADA}&type=email&linked=on");
+    let form = format!("who={ADA}&type=email&linked=yes");
     let preview = Browser::new(&node).post("/console/person/erasure", &form).await;
     preview.assert_contains("these 2 accounts may belong to different people");
     preview.assert_contains("name=\"linked\" value=\"yes\" checked");

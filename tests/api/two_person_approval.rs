@@ -256,23 +256,17 @@ async fn overrides_are_disabled_with_one_eligible_principal() {
 }
 
 #[tokio::test]
-async fn proposals_and_approvals_fail_without_principals() {
+async fn widening_proposals_fail_without_principals() {
     let node = Node::start().await;
     let rejected = propose(&node, "nobody's", "sale").await;
     assert_rejected(rejected, Code::PermissionDenied, "PERMISSION_DENIED");
     let profiling = new_purpose("profiling", false);
     let change = change_proposal(Change::Purpose(profiling));
-    // Unauthenticated callers can neither propose nor approve. Otherwise, one user could act as
+    // Unauthenticated callers cannot propose such a change. Otherwise, one user could act as
     // both parties by making one call with an access token and the other without.
     let mut registry = node.registry();
     assert_rejected(
         registry.propose_change(change).await,
-        Code::FailedPrecondition,
-        "SECOND_PRINCIPAL_REQUIRED",
-    );
-    let approval = change_approval(&request_id());
-    assert_rejected(
-        registry.approve_change(approval).await,
         Code::FailedPrecondition,
         "SECOND_PRINCIPAL_REQUIRED",
     );

@@ -242,7 +242,7 @@ async fn erasure_hints_describe_remaining_data() {
         .await;
     let text = family.cli(&format!("erase {EMAIL} --linked --dry-run")).await;
     assert!(text.contains("2 addresses may belong") && !text.contains("spelling"), "{text}");
-    let text = family.cli(&format!("erase {EMAIL} --namespace brand --yes")).await;
+    let text = family.cli(&format!("erase {EMAIL} --namespace brand --only-named --yes")).await;
     assert!(
         text.contains("another customer's") && text.contains("name every identifier"),
         "{text}"

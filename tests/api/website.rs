@@ -112,6 +112,19 @@ async fn gpc_json_can_be_turned_off() {
 }
 
 #[tokio::test]
+async fn gpc_json_is_served_once_a_site_or_a_signal_shows_that_gpc_is_honored() {
+    let status =
+        async |node: &Node| send(node, "GET", "/.well-known/gpc.json", &[], "").await.status;
+    assert_eq!(status(&start("sites = ['https://shop.example']").await).await, 200);
+    let node = start("").await;
+    assert_eq!(status(&node).await, 404);
+    let signal = json!({ "identifiers": [{ "type": "email", "value": ADA }] }).to_string();
+    let headers = [("content-type", "application/json"), ("sec-gpc", "1")];
+    send(&node, "POST", "/v1/default/signals", &headers, signal).await.ok();
+    assert_eq!(status(&node).await, 200);
+}
+
+#[tokio::test]
 async fn upload_keeps_newer_opt_in_and_reports_unknown_purposes() {
     let node = start("").await;
     let opt_in = json!({
@@ -231,5 +244,22 @@ async fn guard_uses_cookie_only_to_deny_nonessential_purposes() {
         let request = Request::builder().header("cookie", format!("refrain_choices=1~{entries}"));
         let response = service.oneshot(request.body(()).unwrap()).await.unwrap();
         assert_eq!(response.status(), status, "{entries} {purpose}");
+    }
+}
+
+#[tokio::test]
+async fn guard_denies_the_gpc_purposes_without_recording_the_signal() {
+    let node = start("").await;
+    let endpoint = format!("http://{}", node.running.client_address);
+    let client = Client::builder().endpoint(&endpoint).build().unwrap();
+    for (signal, purpose, status) in
+        [("1", "sale", 403), ("1", "analytics", 200), ("0", "sale", 200)]
+    {
+        let check = move |_: &Request<()>| Some(check_request(ADA, purpose));
+        let inner = tower::service_fn(|_| async { Ok::<_, Infallible>(Response::new(())) });
+        let service = GuardLayer::http(client.clone(), check).layer(inner);
+        let request = Request::builder().header("sec-gpc", signal);
+        let response = service.oneshot(request.body(()).unwrap()).await.unwrap();
+        assert_eq!(response.status(), status, "{signal} {purpose}");
     }
 }

@@ -26,7 +26,7 @@ async fn restored_node_makes_same_decisions() {
     let keys = ["--key", &key, "--token-key-file", &token_key];
     assert_contains(
         &expect(&refrain("", &[restore, keys].concat()), 0),
-        &["opt-outs that the backup lacks", "refrain cluster bring-in"],
+        &["opt-outs and erasures that the backup lacks", "refrain cluster bring-in"],
     );
     let node = Node::start(restored.as_ref(), token_key.as_ref(), &[]).await;
     node.until_ready().await;

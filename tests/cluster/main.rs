@@ -9,6 +9,7 @@
 
 mod backup;
 mod bucket;
+mod defaults;
 mod demo;
 mod failover;
 mod golden;

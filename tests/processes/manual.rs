@@ -70,6 +70,13 @@ fn readme_cluster_denies_over_grpc() {
 }
 
 #[test]
+fn readme_backup_restores_a_deleted_directory() {
+    let example = shell_blocks("../README.md")[2].trim_end().to_owned();
+    let script = format!("{DEFAULT_ADDRESSES}{example} || test $? = 3");
+    assert_contains_in_order(&run_script(&script, &[]), &["restored", "DENY"]);
+}
+
+#[test]
 fn pages_with_unmarked_shell_blocks_have_tests() {
     for (path, text) in pages() {
         if blocks(&text, "sh").iter().all(|block| block[0].starts_with(REQUIRES)) {

@@ -106,10 +106,18 @@ impl Node {
         extra: &[&str],
         env: Vec<(String, String)>,
     ) -> Self {
-        match Self::launch(options, data, key, extra, env).await {
-            Ok(node) => node,
-            Err((_, output)) => panic!("the node exited during startup:\n{output}"),
-        }
+        let started = Self::launch(options, data, serve_args(data, key), extra, env).await;
+        started.unwrap_or_else(|(_, output)| panic!("the node exited during startup:\n{output}"))
+    }
+
+    /// Starts a node that generates its own keys, and waits until it is ready.
+    pub async fn start_default(data: &Path, extra: &[&str]) -> Self {
+        let args = ["serve", "--data", data.to_str().unwrap()].map(str::to_owned).to_vec();
+        let started = Self::launch(LaunchOptions::default(), data, args, extra, Vec::new()).await;
+        let node = started.unwrap();
+        let ready = format!("http://{}/readyz", node.client);
+        eventually("the node is ready", || async { crate::get_page(&ready).ok() }).await;
+        node
     }
 
     /// Like [`Node::start`], but returns the exit status and the log if the node fails to start.
@@ -118,17 +126,16 @@ impl Node {
         key: &Path,
         extra: &[&str],
     ) -> Result<Self, (ExitStatus, String)> {
-        Self::launch(LaunchOptions::default(), data, key, extra, Vec::new()).await
+        Self::launch(LaunchOptions::default(), data, serve_args(data, key), extra, Vec::new()).await
     }
 
     async fn launch(
         options: LaunchOptions,
         data: &Path,
-        key: &Path,
+        mut args: Vec<String>,
         extra: &[&str],
         env: Vec<(String, String)>,
     ) -> Result<Self, (ExitStatus, String)> {
-        let mut args = serve_args(data, key);
         args.extend(extra.iter().map(|arg| (*arg).to_owned()));
         let mut node = Self {
             data: data.to_owned(),

@@ -239,7 +239,7 @@ pub fn credentials<'a>(
         is_other_user: remote.is_some_and(|remote| remote.is_other_user),
         certificate: certificate
             .map(|certificate| (&*certificate.names, Millis(certificate.expires_at))),
-        // By default, nginx adds no header, but forwards with a version that clients have abandoned.
+        // By default, nginx adds no header, but uses a version that clients have abandoned.
         proxied: proxy_header(headers)
             .or((version == http::Version::HTTP_10).then_some("HTTP/1.0")),
     }

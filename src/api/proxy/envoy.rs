@@ -8,7 +8,7 @@ use refrain_proto::envoy::{
 use tonic::{Code, Request, Response};
 
 use super::{Decider, ProxiedRequest, ProxyApproval, ProxyDenial, UNCLEAR, authorize};
-use crate::{Api, status::Failure};
+use crate::Api;
 
 pub fn service(api: Api) -> AuthorizationServer<Api> {
     AuthorizationServer::new(api)

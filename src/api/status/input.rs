@@ -31,8 +31,7 @@ failures! {
             ("`correlation_id` must be at most {} bytes", limits::MAX_CORRELATION_ID_BYTES);
         NamespaceRequired "NAMESPACE_REQUIRED"
             ("no namespace was chosen, and `default` is not in use although others are; choose a \
-              namespace")
-            InvalidArgument "pass --namespace or set REFRAIN_NAMESPACE; `refrain namespace list` shows the names";
+              namespace");
         CheckRequired "CHECK_REQUIRED" ("`check` is required");
         PageSizeInvalid "PAGE_SIZE_INVALID"
             (

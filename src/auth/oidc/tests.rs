@@ -152,6 +152,17 @@ async fn user_info_verifies_only_the_address_in_the_token() {
 }
 
 #[tokio::test]
+async fn session_ends_with_its_token() {
+    let store = store(&[("ada", &[("sub", text("ada"))])]);
+    let until = refrain_domain::Millis((NOW + 43_200) * 1_000);
+    for (expiry, is_accepted) in [(NOW + 600, true), (NOW - 600, false)] {
+        let token = signed(&header(), &with(claims("ada"), "exp", json!(expiry)));
+        let caller = store.authenticate_session(token.as_bytes(), until, &serde_json::Map::new());
+        assert_eq!(caller.is_ok(), is_accepted);
+    }
+}
+
+#[tokio::test]
 async fn valid_jwt_authenticates_matching_principal() {
     let store = store(&[
         ("ada", &[("sub", text("ada"))]),

@@ -378,6 +378,7 @@ impl<'a> BackupWriter<'a> {
             (&existing.state, &existing.base) == (state, &self.base)
                 && existing.journal.revision == revision
                 && existing.token_key == self.token_key
+                && existing.lacks_token_key == self.token_key_error.is_some()
         };
         let unchanged = self.existing.as_ref().is_some_and(unchanged);
         if unchanged && !self.needs_repair && !self.keys.outdated {
@@ -514,7 +515,7 @@ impl<'a> BackupWriter<'a> {
         let (recipients, now) = (self.archive.recipients.names(), SystemClock.now().0);
         let manifest = Manifest::new(
             ids,
-            self.token_key.clone(),
+            (self.token_key.clone(), self.token_key_error.is_some()),
             recipients,
             now,
             (state.clone(), self.base.clone()),

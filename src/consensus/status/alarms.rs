@@ -305,6 +305,17 @@ mod tests {
     }
 
     #[test]
+    fn journal_must_be_complete_on_some_node() {
+        let [partial, complete] = [132, 900].map(|journal_events| DescribeReply {
+            revision: 900,
+            journal_events,
+            ..node(1, &[])
+        });
+        assert!(incomplete_journal(&[&partial]).unwrap().contains("complete journal"));
+        assert_eq!(incomplete_journal(&[&partial, &complete]), None);
+    }
+
+    #[test]
     fn lost_quorum_raises_alarm_despite_known_leader() {
         let (a, b) = (node(1, &[]), node(2, &[]));
         assert_eq!(lost_quorum(&[1, 2, 3], &[&a, &b], 1), None);

@@ -247,8 +247,6 @@ impl State {
             .ok_or(Rejection::ChangeUnknown)
     }
 
-    /// Validates a change against the state. Runs when the change is proposed and again when it is
-    /// approved.
     /// Returns whether `principal` needs a second one for a change that it can request directly.
     pub fn needs_approval(
         &self,
@@ -261,6 +259,8 @@ impl State {
         self.widens(change)
     }
 
+    /// Validates a change against the state. Runs when the change is proposed and again when it is
+    /// approved.
     fn check_proposed(&self, change: &ProposedChange) -> Result<(), Rejection> {
         if self.widens(change)? { Ok(()) } else { Err(Rejection::ChangeWidensNothing) }
     }

@@ -75,7 +75,8 @@ async fn second_run_changes_nothing_and_dry_run_detects_drift() {
     assert_contains(&drift, &["- consent_text = \"v2\"", "invalidates"]);
     assert_contains(&apply(&node, BRANDS, "", 77).await, &["--yes"]);
     assert_contains(&export(&node).await, &["v2"]);
-    apply(&node, BRANDS, "--yes", 0).await;
+    // The earlier text would make its consents count again.
+    assert_contains(&apply(&node, BRANDS, "--yes", 2).await, &["refrain changes approve"]);
 }
 
 #[tokio::test]

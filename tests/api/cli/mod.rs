@@ -3,6 +3,8 @@
 mod administration;
 pub mod apply;
 mod audit_log;
+mod defaults;
+mod erase;
 mod lists;
 mod questions;
 
@@ -37,6 +39,42 @@ pub async fn run(command: &mut Command) -> (i32, String, String) {
     let Output { status, stdout, stderr } = command.output().await.expect("run");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     (status.code().expect("status"), text(stdout), text(stderr))
+}
+
+/// A node, and a directory in which commands run.
+pub struct Shell {
+    pub node: Node,
+    pub dir: tempfile::TempDir,
+}
+
+impl Shell {
+    pub fn new(node: Node) -> Self {
+        Self { node, dir: tempfile::tempdir().expect("temp dir") }
+    }
+
+    /// Runs a command, asserts its exit status, and returns both output streams. The line can start
+    /// with `NAME:` to run as a principal.
+    pub async fn expect(&self, line: &str, expected: i32) -> String {
+        let (principal, line) = line.split_once(": ").unwrap_or(("", line));
+        let mut command = command_for(&self.node, line);
+        if !principal.is_empty() {
+            command.env("REFRAIN_TOKEN", principal);
+        }
+        let (status, stdout, stderr) = run(command.current_dir(self.dir.path())).await;
+        assert_eq!(status, expected, "{line}: {stdout}{stderr}");
+        stdout + &stderr
+    }
+
+    /// Runs a command for each line. Every command must succeed.
+    pub async fn script(&self, lines: &str) {
+        for line in lines.lines() {
+            self.expect(line.trim(), 0).await;
+        }
+    }
+
+    pub fn write(&self, name: &str, text: &str) {
+        fs::write(self.dir.path().join(name), text).expect("file");
+    }
 }
 
 fn token_file(dir: &Path, text: &str, mode: u32) -> String {
@@ -254,7 +292,7 @@ async fn purpose_put_warns_about_side_effects_and_saves() {
         ("--default-in EU=deny", None),
         ("--description Offers", None),
         ("--consent-text v1", None),
-        ("--consent-text v2 --yes", Some("restoring the old text does not")),
+        ("--consent-text v2 --yes", Some("unless you restore that version")),
         ("--consent-text v3 -o json", Some(r#"{"warning":{"message":"changing the consent"#)),
     ] {
         let line = format!("purpose put marketing {flags}");

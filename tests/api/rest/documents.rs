@@ -152,7 +152,13 @@ async fn docs_page_loads_no_external_resources() {
 
 #[tokio::test]
 async fn gpc_json_declares_support() {
-    let node = with_principals([("nothing".to_owned(), Vec::new())]).await;
+    let pages = tempfile::NamedTempFile::new().expect("file");
+    std::fs::write(&pages, "gpc_json = true").expect("pages");
+    let node = Node::start_with(|config| {
+        config.pages = Some(pages.path().to_owned());
+        config.principals.add(crate::principals::entry("nothing", Vec::new())).expect("principal");
+    })
+    .await;
     let support = get(&node, "/.well-known/gpc.json").await.ok();
     assert_eq!(support["gpc"], true);
     let date = support["lastUpdate"].as_str().expect("date");

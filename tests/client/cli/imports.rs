@@ -168,19 +168,6 @@ fn filter_that_matches_no_row_is_a_json_warning() {
 }
 
 #[test]
-fn undo_without_principals_explains_the_steps() {
-    let node = Fake::start();
-    let csv = Csv::new(csv_with_rows(1));
-    let text = stdout(&csv.import(&node, ""));
-    assert!(text.contains("refrain principal new"), "{text}");
-    let rejection =
-        error_status(Code::FailedPrecondition, "SECOND_PRINCIPAL_REQUIRED", "not_applied");
-    node.fail([Fault::Reject(rejection)]);
-    let text = stderr(&run(&node, "import undo 0198c0de-0000-7000-8000-000000000000"));
-    assert_contains(&text, &["the node has none", "refrain changes approve"]);
-}
-
-#[test]
 fn dry_run_previews_rows_without_sending() {
     let node = Fake::start();
     let csv = Csv::new("E-Mail;Tel\nada@example.com;n/a\nnobody;\n");

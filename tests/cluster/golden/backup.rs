@@ -8,8 +8,9 @@ fn fixtures() -> impl Iterator<Item = Fixture> {
     Fixture::all().filter(|fixture| fixture.expected.feature_level > 1)
 }
 
-async fn restore(fixture: &Fixture) -> Node {
-    expect(&fixture.run("", "backup verify backup --key backup.key --keys journal.keys"), 0);
+async fn restore(fixture: &Fixture, has_keys: bool) -> Node {
+    let verified = fixture.run("", "backup verify backup --key backup.key --keys journal.keys");
+    assert_contains(&expect(&verified, if has_keys { 0 } else { 65 }), &["verified the backup"]);
     let restore = "restore backup --key backup.key --token-key-file token.key --data restored";
     expect(&fixture.run("", restore), 0);
     let node = fixture.start("restored").await;
@@ -21,9 +22,9 @@ async fn restore(fixture: &Fixture) -> Node {
 async fn backup_of_every_release_restores() {
     for fixture in fixtures() {
         fixture.allow_erasure();
-        let node = restore(&fixture).await;
         // Backups contain evidence keys from level 9.
         let has_keys = fixture.expected.feature_level >= 9;
+        let node = restore(&fixture, has_keys).await;
         for consent in &fixture.expected.consents {
             assert_eq!(consent.is_readable(&node.client).await, has_keys);
         }
@@ -48,7 +49,7 @@ async fn continued_backup_restores_all_evidence() {
         std::fs::write(fixture.path("journal.keys"), run("journal keys")).unwrap();
         drop(node);
 
-        let node = restore(&fixture).await;
+        let node = restore(&fixture, true).await;
         assert_eq!(decision(&node.client, "new@example.com", "sale").await.unwrap(), "deny");
         for consent in &fixture.expected.consents {
             assert!(consent.is_readable(&node.client).await);

@@ -125,20 +125,21 @@ async fn backup_without_evidence_permission_reports_missing_keys() {
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
         format!("--token-file={}", text(&file))
     };
-    let back_up = |name: &str| {
+    let back_up = |name: &str, status| {
         let location = drill.path("backup");
         let args = ["backup", text(&location), "--recipient", &drill.recipient];
-        expect(&node.run(&[&args[..], &[&token(name)]].concat()), 0)
+        expect(&node.run(&[&args[..], &[&token(name)]].concat()), status)
     };
     opt_in(node, "ada", &[&token("shop")]);
     let ben = opt_in(node, "ben", &[&token("shop")]);
-    let output = back_up("narrow");
+    let output = back_up("narrow", 77);
+    drill.verify("backup", &[], 65);
     assert_contains(&output, &["keys are missing for 2 opt-ins"]);
     assert!(output.contains("the `evidence` permission"), "{output}");
     let output = drill.restore("backup", "keyless", &[], 0);
     assert_contains(&output, &["keys are missing for 2 opt-ins"]);
 
-    let output = back_up("wide");
+    let output = back_up("wide", 0);
     assert!(!output.contains("missing"), "{output}");
     drill.restore("backup", "complete", &[], 0);
     assert!(is_readable(&drill.serve("complete").await, "ben", ben));
@@ -147,7 +148,7 @@ async fn backup_without_evidence_permission_reports_missing_keys() {
     // object that contains the erased key. The backup must delete that object instead.
     let erase = ["evidence", "erase", "--email=ada@example.com"];
     expect(&node.run(&[&erase[..], &[&token("shop")]].concat()), 0);
-    let output = back_up("narrow");
+    let output = back_up("narrow", 77);
     assert_contains(&output, &["keys are missing for 1 opt-in,"]);
     assert_eq!(drill.objects_in("keys").len(), 0);
 }

@@ -8,8 +8,7 @@ fn back_up_guide_works() {
         page: "back-up.md",
         setup: "start
             refrain opt-out --email ada@example.com --purpose marketing
-            refrain journal keys > keys
-            cp refrain-data/token.key .",
+            refrain journal keys > keys",
         replace: &[
             ("/mnt/backup", "backup"),
             ("/var/lib/private/refrain.old", "refrain-data"),

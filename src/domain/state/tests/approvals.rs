@@ -29,6 +29,25 @@ fn unauthenticated_principal_cannot_be_proposer_or_approver() {
     }
 }
 
+#[test]
+fn sole_operator_approves_its_own_unlink_from_level_20() {
+    for (level, proposer, approver, is_approved) in [
+        (20, "local", "local", true),
+        (19, "local", "local", false),
+        (20, "ann", "local", false),
+        (20, "local", "ann", false),
+        (20, "link", "link", false),
+    ] {
+        let mut harness = StateHarness::at_level(level);
+        harness.opt_out(&[1, 2], &["sale"]).unwrap();
+        let unlink = Unlink::new(Namespace::default_namespace(), subjects(&[1]));
+        let id = registry_event_id(&harness.propose(proposer, ProposedChange::Unlink(unlink)));
+        let reply = harness.approve(approver, id, ChangeKind::Registry);
+        let expected = (!is_approved).then_some(Rejection::SecondPrincipalRequired);
+        assert_eq!(reply.err(), expected, "{level} {proposer} {approver}");
+    }
+}
+
 /// Proposes a change as the principal `first` and approves it as the principal `second`. Both
 /// arguments consist of a name and an optional credential.
 fn propose_and_approve(

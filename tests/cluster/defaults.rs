@@ -1,0 +1,259 @@
+//! What a node with default settings survives: a lost disk, a replaced key and a restart.
+
+use std::{fs, path::Path, process::Stdio};
+
+use refrain::node::auth::Permission;
+use refrain::proto::v1::{
+    ConnectorState, ConnectorStatus, ReportConnectorRequest, sync_service_client::SyncServiceClient,
+};
+use tempfile::TempDir;
+use test_support::{
+    Node, assert_contains, channel, eventually, expect, isolated_command, principal, token_key,
+    write_key, write_secret,
+};
+
+const OPT_IN: &str = "opt-in --purpose profiling --evidence signed-form --email";
+const RESTORE: &str = "restore backup --key backup.key --data restored";
+const VERIFY: &str = "backup verify backup --key backup.key";
+
+/// A directory with a backup key, in which commands run.
+struct Site {
+    dir: TempDir,
+    /// The command that takes a backup.
+    backup: String,
+}
+
+impl Site {
+    fn new() -> Self {
+        let mut site = Self { dir: tempfile::tempdir().unwrap(), backup: String::new() };
+        let recipient = site.offline("backup key backup.key", 0);
+        site.backup = format!("backup backup --recipient {}", recipient.trim());
+        site
+    }
+
+    fn path(&self, name: &str) -> std::path::PathBuf {
+        self.dir.path().join(name)
+    }
+
+    #[track_caller]
+    fn offline(&self, line: &str, status: i32) -> String {
+        let mut command = isolated_command();
+        command.args(line.split(' ')).current_dir(self.dir.path()).stdin(Stdio::null());
+        expect(&command.output().unwrap(), status)
+    }
+
+    #[track_caller]
+    fn run(&self, node: &Node, line: &str, status: i32) -> String {
+        self.offline(&format!("{line} --endpoint {}", node.client), status)
+    }
+
+    /// Records a consent, and returns the command that shows its evidence.
+    #[track_caller]
+    fn opt_in(&self, node: &Node, email: &str) -> String {
+        let done = self.run(node, &format!("{OPT_IN} {email} -ojson"), 0);
+        let done: serde_json::Value = serde_json::from_str(&done).unwrap();
+        format!("evidence show {} --email {email} --reason audit", done["revision"])
+    }
+}
+
+fn contains(dir: &Path, secret: &str) -> bool {
+    fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
+        if path.is_dir() {
+            return contains(&path, secret);
+        }
+        String::from_utf8_lossy(&fs::read(path).unwrap()).contains(secret)
+    })
+}
+
+#[tokio::test]
+async fn backup_and_its_key_restore_a_default_node_twice() {
+    let site = Site::new();
+    let mut node = Node::start_default(&site.path("node"), &[]).await;
+    site.run(&node, "opt-out --email ada@example.com --purpose sale", 0);
+    let show = site.opt_in(&node, "ben@example.com");
+    let key = fs::read_to_string(node.data.join("token.key")).unwrap();
+    for _ in 0..2 {
+        assert!(!site.run(&node, &site.backup, 0).contains("token key"));
+        assert!(!contains(&site.path("backup"), &key[..64]));
+        site.offline(VERIFY, 0);
+        node.kill();
+        fs::remove_dir_all(&node.data).unwrap();
+
+        assert!(!site.offline(RESTORE, 0).contains("--token-key-file"));
+        fs::remove_dir_all(site.path("backup")).unwrap();
+        node = Node::start_default(&site.path("restored"), &[]).await;
+        site.run(&node, "check --email ada@example.com --purpose sale", 3);
+        site.run(&node, "check --email ben@example.com --purpose profiling", 0);
+        assert_contains(&site.run(&node, &show, 0), &["signed-form"]);
+    }
+}
+
+#[tokio::test]
+async fn supplied_token_key_is_named_and_never_exported() {
+    let site = Site::new();
+    let node = Node::start_single(&site.dir).await;
+    let key = site.path("token.key");
+    assert_contains(&site.run(&node, &site.backup, 0), &[key.to_str().unwrap()]);
+    assert_contains(&site.offline(VERIFY, 0), &["also needs the token key"]);
+    assert_contains(&site.offline(RESTORE, 64), &["--token-key-file"]);
+    site.offline(&format!("{RESTORE} --token-key-file token.key"), 0);
+}
+
+#[tokio::test]
+async fn backup_without_the_generated_token_key_saves_the_opt_outs_and_fails() {
+    use Permission::{Backup, Evidence, OptOut};
+    let site = Site::new();
+    let config = site.path("refrain.toml");
+    let principals =
+        principal("narrow", &[Backup, OptOut]) + &principal("wide", &[Backup, Evidence]);
+    fs::write(&config, principals).unwrap();
+    for name in ["narrow", "wide"] {
+        write_secret(&site.path(name), name);
+    }
+    let node =
+        Node::start_default(&site.path("node"), &["--config", config.to_str().unwrap()]).await;
+    site.run(&node, "opt-out --email ada@example.com --purpose sale --token-file narrow", 0);
+
+    let failure = site.run(&node, &format!("{} --token-file narrow", site.backup), 77);
+    assert_contains(&failure, &["the opt-outs were saved", "`evidence` permission"]);
+    assert_contains(&site.offline(VERIFY, 65), &["lacks the token key"]);
+    site.offline(RESTORE, 64);
+    site.offline("restore backup --key backup.key --data other --token-key-file node/token.key", 0);
+
+    // The key is added even if nothing else has changed, and a narrower run keeps it.
+    site.run(&node, &format!("{} --token-file wide", site.backup), 0);
+    site.run(&node, &format!("{} --token-file narrow", site.backup), 0);
+    site.offline(RESTORE, 0);
+    let restored = Node::start_default(&site.path("restored"), &[]).await;
+    site.run(&restored, "check --email ada@example.com --purpose sale", 3);
+}
+
+#[tokio::test]
+async fn bring_in_repeats_erasures_unless_the_person_has_returned() {
+    let site = Site::new();
+    let mut old = Node::start_default(&site.path("old"), &[]).await;
+    let [ada, _, cyd] =
+        ["ada", "ben", "cyd"].map(|name| site.opt_in(&old, &format!("{name}@example.com")));
+    site.run(&old, &site.backup, 0);
+    site.run(&old, "erase --email ada@example.com --yes", 0);
+    site.run(&old, "erase --email ben@example.com --yes", 0);
+    old.terminate().await;
+    site.offline(RESTORE, 0);
+    let node = Node::start_default(&site.path("restored"), &[]).await;
+    site.run(&node, &ada, 0);
+    site.run(&node, "opt-in --email ben@example.com --purpose ai_training --evidence form", 0);
+
+    let output = site.run(&node, "cluster bring-in old", 0);
+    assert_contains(&output, &["repeated 1 erasure", "have opted in to the cluster since"]);
+    site.run(&node, "check --email ada@example.com --purpose analytics", 3);
+    let shown = node.run(&ada.split(' ').collect::<Vec<_>>());
+    assert!(!String::from_utf8_lossy(&shown.stdout).contains("signed-form"));
+    assert_contains(&site.run(&node, &cyd, 0), &["signed-form"]);
+    site.run(&node, "check --email ben@example.com --purpose ai_training", 0);
+    assert!(!site.run(&node, "cluster bring-in old", 0).contains("repeated"));
+}
+
+#[tokio::test]
+async fn changed_sealing_key_stops_opt_ins_until_it_is_back_or_given_up() {
+    let site = Site::new();
+    let mut node = Node::start_default(&site.path("node"), &[]).await;
+    let show = site.opt_in(&node, "ada@example.com");
+    let path = node.data.join("sealing.key");
+    let original = fs::read_to_string(&path).unwrap();
+    let restart_with = async |node: &mut Node, key: &str| {
+        write_secret(&path, key);
+        node.restart().await;
+        node.until_ready().await;
+    };
+
+    restart_with(&mut node, &"1c".repeat(32)).await;
+    let refusal = site.run(&node, &format!("{OPT_IN} ben@example.com"), 69);
+    assert_contains(&refusal, &["SEALING_KEY_CHANGED"]);
+    site.run(&node, "opt-out --email ben@example.com --purpose sale", 0);
+    let partial =
+        site.run(&node, "opt-out --email cyd@example.com --purpose sale --reference 7", 69);
+    assert_contains(&partial, &["opt-outs in the request were applied"]);
+    assert_contains(&site.run(&node, "doctor", 2), &["UNREADABLE EVIDENCE"]);
+    assert_contains(&site.run(&node, &site.backup, 65), &["the opt-outs were saved"]);
+    site.offline(VERIFY, 65);
+
+    restart_with(&mut node, &original).await;
+    site.run(&node, "cluster status", 0);
+    assert_contains(&site.run(&node, &show, 0), &["signed-form"]);
+    site.run(&node, &site.backup, 0);
+    site.offline(VERIFY, 0);
+
+    restart_with(&mut node, &"1c".repeat(32)).await;
+    let status = site.run(&node, "cluster status", 2);
+    let number = status.split("--accept-loss ").nth(1).unwrap().split_whitespace().next().unwrap();
+    node.kill();
+    let node = Node::start_default(&site.path("node"), &["--accept-loss", number]).await;
+    eventually("the alarm ends", || async { node.status().await?.alarms.is_empty().then_some(()) })
+        .await;
+    let show = site.opt_in(&node, "ben@example.com");
+    assert_contains(&site.run(&node, &show, 0), &["signed-form"]);
+    site.run(&node, "check --email ada@example.com --purpose profiling", 0);
+    site.run(&node, &site.backup, 0);
+}
+
+#[tokio::test]
+async fn data_directory_lacks_the_sealing_key_if_the_token_key_is_elsewhere() {
+    let site = Site::new();
+    let mut node = Node::start_single(&site.dir).await;
+    let show = site.opt_in(&node, "ada@example.com");
+    node.restart().await;
+    node.until_ready().await;
+    assert_contains(&site.run(&node, &show, 0), &["signed-form"]);
+
+    // The stored value does not work as a key.
+    let path = node.data.join("sealing.key");
+    write_secret(&path, fs::read_to_string(&path).unwrap().strip_prefix("salt ").unwrap());
+    node.restart().await;
+    node.until_ready().await;
+    assert_contains(&site.run(&node, "cluster status", 2), &["UNREADABLE EVIDENCE"]);
+}
+
+#[tokio::test]
+async fn separate_keys_are_required_only_for_a_new_cluster() {
+    let site = Site::new();
+    let key = token_key(site.dir.path());
+    let [peer, link] = [("peer", "6c"), ("link", "7d")].map(|(name, byte)| {
+        write_key(&site.path(name), byte);
+        format!("--{name}-key-file={}", site.path(name).display())
+    });
+    let start = async |more: &[&str]| {
+        let flags = [&["--join", "--separate-keys"], more].concat();
+        Node::start(&site.path("node"), &key, &flags).await
+    };
+    for (flags, missing) in [(&*link, "peer_key_file"), (&*peer, "link_key_file")] {
+        assert_contains(&site.run(&start(&[flags]).await, "cluster init", 77), &[missing]);
+    }
+    let node = start(&[&peer, &link]).await;
+    site.run(&node, "cluster init", 0);
+    drop(node);
+    start(&[]).await.until_ready().await;
+}
+
+#[tokio::test]
+async fn failed_connector_is_still_listed_after_a_restart() {
+    let site = Site::new();
+    let mut node = Node::start_single(&site.dir).await;
+    let status = ConnectorStatus {
+        name: "shop-texts".to_owned(),
+        kind: "twilio".to_owned(),
+        state: ConnectorState::Running.into(),
+        max_lag_ms: 600_000,
+        ..ConnectorStatus::default()
+    };
+    let mut client = SyncServiceClient::new(channel(&node.client).unwrap());
+    client.report_connector(ReportConnectorRequest { status: Some(status) }).await.unwrap();
+    eventually("the report is saved", || async {
+        let saved = fs::read(node.data.join("site_audits")).ok()?;
+        String::from_utf8_lossy(&saved).contains("shop-texts").then_some(())
+    })
+    .await;
+    node.restart().await;
+    node.until_ready().await;
+    let status = node.run(&["sync", "status"]);
+    assert_contains(&String::from_utf8_lossy(&status.stdout), &["shop-texts"]);
+}
