@@ -387,7 +387,7 @@ async fn preview_warns_about_several_accounts() {
     let form = format!("who={ADA}&type=email&linked=yes");
     let preview = Browser::new(&node).post("/console/person/erasure", &form).await;
     preview.assert_contains("these 2 accounts may belong to different people");
-    preview.assert_contains("name=\"linked\" value=\"yes\" checked");
+    preview.assert_contains("name=\"accounts\" value=\"yes\"");
     assert!(!preview.body.contains("Erase permanently"));
 
     let mut request = json!({ "identifiers": [email(ADA)], "linked": true });

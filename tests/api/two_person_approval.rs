@@ -16,8 +16,8 @@ use refrain::{
     },
 };
 use test_support::builders::{
-    change_approval, change_proposal, check_request, email, new_purpose, opt_out,
-    override_proposal, report_request, request_id, with_token,
+    change_proposal, check_request, email, new_purpose, opt_out, override_proposal, report_request,
+    request_id, with_token,
 };
 use tonic::{Code, Status, transport::Channel};
 

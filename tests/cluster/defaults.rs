@@ -170,8 +170,11 @@ async fn changed_sealing_key_stops_opt_ins_until_it_is_back_or_given_up() {
     let refusal = site.run(&node, &format!("{OPT_IN} ben@example.com"), 69);
     assert_contains(&refusal, &["SEALING_KEY_CHANGED"]);
     site.run(&node, "opt-out --email ben@example.com --purpose sale", 0);
-    let partial =
-        site.run(&node, "opt-out --email cyd@example.com --purpose sale --reference 7", 69);
+    let partial = site.run(
+        &node,
+        "opt-out --email cyd@example.com --purpose sale --channel phone --reference 7",
+        69,
+    );
     assert_contains(&partial, &["opt-outs in the request were applied"]);
     assert_contains(&site.run(&node, "doctor", 2), &["UNREADABLE EVIDENCE"]);
     assert_contains(&site.run(&node, &site.backup, 65), &["the opt-outs were saved"]);
