@@ -140,7 +140,7 @@ impl Core {
             match unwrap_key(&held, revision, &key) {
                 Some(key) => page.keys.push(EvidenceKey { revision, key: key.to_vec() }),
                 None if self.with_state(|state| state.is_abandoned(key.under)) => {
-                    page.abandoned += 1
+                    page.abandoned += 1;
                 }
                 None => page.unavailable += 1,
             }

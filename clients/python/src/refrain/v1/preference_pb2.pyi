@@ -734,7 +734,7 @@ class CreatePageLinkResponse(_message.Message):
     def __init__(self, path: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class ErasePersonRequest(_message.Message):
-    __slots__ = ("request_id", "namespace", "identifiers", "linked", "related_namespaces", "preview", "scope", "several_accounts")
+    __slots__ = ("request_id", "namespace", "identifiers", "linked", "related_namespaces", "preview", "scope", "several_accounts", "whole_person")
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
@@ -743,6 +743,7 @@ class ErasePersonRequest(_message.Message):
     PREVIEW_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
     SEVERAL_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    WHOLE_PERSON_FIELD_NUMBER: _ClassVar[int]
     request_id: str
     namespace: str
     identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
@@ -751,7 +752,8 @@ class ErasePersonRequest(_message.Message):
     preview: bool
     scope: str
     several_accounts: bool
-    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: bool = ..., related_namespaces: bool = ..., preview: bool = ..., scope: _Optional[str] = ..., several_accounts: bool = ...) -> None: ...
+    whole_person: bool
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: bool = ..., related_namespaces: bool = ..., preview: bool = ..., scope: _Optional[str] = ..., several_accounts: bool = ..., whole_person: bool = ...) -> None: ...
 
 class ErasePersonResponse(_message.Message):
     __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces", "needs_several_accounts", "opted_out_devices")
