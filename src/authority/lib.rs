@@ -509,14 +509,7 @@ impl Authority {
         deadline: Instant,
     ) -> Result<ExportEvidenceKeysResponse, AccessError> {
         self.authorize(caller, &refrain_auth::key_export())?;
-        let revisions = request.from_revision..=request.to_revision;
-        let principal = caller.principal();
-        let page = self.consensus.export_evidence_keys(
-            principal,
-            revisions,
-            request.recorded_at,
-            deadline,
-        );
+        let page = self.consensus.export_evidence_keys(caller.principal(), request, deadline);
         Ok(Box::pin(page).await?)
     }
 

@@ -4,7 +4,8 @@
 //! The backup process has only public keys, so it cannot read a key segment back and edit it. To
 //! update a segment, it exports all keys in the segment's revision range from the cluster again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use refrain_client::Client;
 use refrain_command::{CommandError, exit};
@@ -45,7 +46,7 @@ pub struct EvidenceKeyWriter {
     /// Number of events whose evidence has not been erased.
     pub live: u64,
     /// Revision of the audit event that the cluster recorded for this process's key exports.
-    recorded_at: u64,
+    pub recorded_at: u64,
     pub missing: Option<MissingKeys>,
     /// Whether the last export lacked keys that were erased after the last received event.
     pub is_ahead: bool,
@@ -129,6 +130,7 @@ impl EvidenceKeyWriter {
         revision: u64,
         retry: bool,
     ) -> Result<Option<(u64, u64)>, CommandError> {
+        let stored: BTreeMap<u64, ObjectInfo> = valid.iter().cloned().collect();
         valid.retain(|(_, object)| !retry || object.unavailable == 0);
         let mut merged = self.added;
         while let Some((_, object)) = valid.pop_if(|(_, object)| {
@@ -148,30 +150,11 @@ impl EvidenceKeyWriter {
             let object = if let Some((_, object)) = valid.next_if(|(first, _)| *first == next) {
                 object
             } else {
-                let request = ExportEvidenceKeysRequest {
-                    from_revision: next,
-                    to_revision: valid.peek().map_or(revision, |(first, _)| first - 1),
-                    recorded_at: self.recorded_at,
-                    with_token_key: false,
-                };
-                let page = match client.export_evidence_keys(request).await {
-                    Ok(page) => page,
-                    Err(error) if error.code() == Code::PermissionDenied => return Ok(None),
-                    Err(error) => return Err(error.into()),
-                };
-                self.recorded_at = page.recorded_at;
-                let object = ObjectInfo {
-                    last: page.to_revision,
-                    keys: page.keys.len() as u64,
-                    unavailable: page.unavailable,
-                    abandoned: page.abandoned,
-                    ..ObjectInfo::default()
-                };
-                if object.keys > 0 {
-                    let part = BackupPart { keys: page.keys, ..BackupPart::default() };
-                    archive.write(segment(KEYS, next), &part, object.clone()).await?;
+                let last = valid.peek().map_or(revision, |(first, _)| first - 1);
+                match self.export_segment(client, archive, &stored, next..=last).await? {
+                    Some(object) => object,
+                    None => return Ok(None),
                 }
-                object
             };
             if object.keys > 0 {
                 keep.insert(segment(KEYS, next));
@@ -182,5 +165,59 @@ impl EvidenceKeyWriter {
         }
         archive.sweep(KEYS, &keep).await?;
         Ok(Some((found, unavailable)))
+    }
+
+    /// Writes the first segment of a range. If the cluster lacks keys, `stored` may have their only
+    /// copy, so its segments are not merged, and none is replaced by one with fewer keys.
+    async fn export_segment(
+        &mut self,
+        client: &Client,
+        archive: &mut Archive,
+        stored: &BTreeMap<u64, ObjectInfo>,
+        revisions: RangeInclusive<u64>,
+    ) -> Result<Option<ObjectInfo>, CommandError> {
+        let (first, mut last) = revisions.into_inner();
+        let following = stored.range(first..).next();
+        let boundary = following.map(|(at, old)| if *at == first { old.last } else { at - 1 });
+        let page = loop {
+            let request = ExportEvidenceKeysRequest {
+                from_revision: first,
+                to_revision: last,
+                recorded_at: self.recorded_at,
+                with_token_key: false,
+            };
+            let page = match client.export_evidence_keys(request).await {
+                Ok(page) => page,
+                Err(error) if error.code() == Code::PermissionDenied => return Ok(None),
+                Err(error) => return Err(error.into()),
+            };
+            self.recorded_at = page.recorded_at;
+            match boundary {
+                Some(end) if end < last && page.unavailable + page.abandoned > 0 => last = end,
+                _ => break page,
+            }
+        };
+        let (name, keys) = (segment(KEYS, first), page.keys.len() as u64);
+        if page.unavailable + page.abandoned > 0
+            && let Some(old) = stored.get(&first).filter(|old| old.keys > keys)
+        {
+            let unavailable = old.unavailable.min(page.unavailable);
+            let abandoned = old.abandoned + old.unavailable - unavailable;
+            let object = ObjectInfo { unavailable, abandoned, ..old.clone() };
+            archive.index.objects.insert(name, object.clone());
+            return Ok(Some(object));
+        }
+        let object = ObjectInfo {
+            last: page.to_revision,
+            keys,
+            unavailable: page.unavailable,
+            abandoned: page.abandoned,
+            ..ObjectInfo::default()
+        };
+        if keys > 0 {
+            let part = BackupPart { keys: page.keys, ..BackupPart::default() };
+            archive.write(name, &part, object.clone()).await?;
+        }
+        Ok(Some(object))
     }
 }

@@ -13,7 +13,7 @@ use refrain_cli_client::{
 };
 use refrain_client::Client;
 use refrain_domain::escaped;
-use refrain_proto::v1::{Connector, ConnectorState, ConnectorStatus};
+use refrain_proto::v1::{Connector, ConnectorState, ConnectorStatus, ListPurposesRequest};
 use refrain_sync::{Action, Change, Config, Counts, Difference, Summary};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -161,6 +161,9 @@ impl SyncArgs {
             if let Some(command @ SyncCommand::Sql { .. }) = &self.command {
                 return run_offline(command, config, &output);
             }
+        }
+        if uses_connectors && config.as_ref().is_some_and(|config| config.omits_namespace) {
+            check_default_is_used(&flags).await?;
         }
         let session = Session::new(flags, output)?;
         let result = match (&self.command, config) {
@@ -402,6 +405,20 @@ fn check_namespace(
     }
     warn(output.format, &text);
     Ok(())
+}
+
+/// Fails if only namespaces other than `default` are in use. This runs once, so that a new
+/// namespace cannot stop a running connector. The connectors handle all other errors themselves.
+async fn check_default_is_used(flags: &ClientArgs) -> Result<(), CommandError> {
+    let client = flags.builder()?.implicit_namespace(true).build()?;
+    match client.purposes().await {
+        Err(error) if error.reason() == "NAMESPACE_REQUIRED" => Err(CommandError::from(error)
+            .reworded(
+                "a connector has no `namespace`, and `default` is not in use although others are",
+            )
+            .advise("set `namespace` in each connector's section of the configuration file")),
+        _ => Ok(()),
+    }
 }
 
 /// Describes a healthy connector, with the counts that deserve a look.

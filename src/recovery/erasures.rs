@@ -60,9 +60,15 @@ pub async fn recover(
         return Ok(());
     }
     let cluster = target::state(client).await?;
-    for erasure in erasures.iter().filter(|erasure| !erasure.is_in(&cluster)) {
-        if erasure.precedes_opt_in(&cluster) {
-            report.outranked_erasures += 1;
+    for mut erasure in erasures {
+        let (returned, absent): (Vec<_>, Vec<_>) = SubjectToken::identifiers(&erasure.tokens)
+            .filter(|tokens| !erasure.is_in(&cluster, tokens))
+            .partition(|tokens| erasure.precedes_opt_in(&cluster, tokens));
+        if !returned.is_empty() {
+            report.outranked_erasures.push(erasure.command(&returned.concat()));
+        }
+        erasure.tokens = absent.concat();
+        if erasure.tokens.is_empty() {
             continue;
         }
         let mut is_complete = true;
@@ -73,8 +79,7 @@ pub async fn recover(
                 ..ErasePersonRequest::default()
             };
             if let Err(error) = client.erase_person(request).await {
-                let tokens = erasure.token_flags();
-                report.reasons.insert(format!("the erasure of {tokens}: {error}"));
+                report.reasons.insert(format!("`{}`: {error}", erasure.command(&erasure.tokens)));
                 is_complete = false;
             }
         }
@@ -84,25 +89,32 @@ pub async fn recover(
 }
 
 impl Erasure {
-    fn is_in(&self, cluster: &State) -> bool {
+    fn is_in(&self, cluster: &State, tokens: &[SubjectToken]) -> bool {
         let erased = cluster.erased_subjects();
-        let mut latest = self.tokens.iter().map(|one| erased.get(&self.namespace, one.token));
+        let mut latest = tokens.iter().map(|one| erased.get(&self.namespace, one.token));
         latest.all(|found| found.is_some_and(|found| found.at >= self.at))
     }
 
-    /// Returns whether the person has consented again, which a new erasure would destroy.
-    fn precedes_opt_in(&self, cluster: &State) -> bool {
-        let stored = SubjectToken::identifiers(&self.tokens)
-            .filter_map(|tokens| preferences(cluster, &self.namespace, tokens));
+    /// Returns whether an identifier has consented again, here or in a child namespace. A new
+    /// erasure would end that consent.
+    fn precedes_opt_in(&self, cluster: &State, tokens: &[SubjectToken]) -> bool {
+        let in_children = tokens.iter().flat_map(|shared| {
+            let found = cluster.tokens_in_children(&self.namespace, shared.token).into_iter();
+            found.filter_map(|(child, token)| {
+                preferences(cluster, child, &[SubjectToken { token, ..shared.clone() }])
+            })
+        });
+        let stored = preferences(cluster, &self.namespace, tokens).into_iter().chain(in_children);
         let mut records = stored.flat_map(|stored| stored.records);
         records.any(|(_, record)| record.change == Change::OptIn && record.stated_at > self.at)
     }
 
-    /// Returns the flags that name the person in `refrain erase`.
-    fn token_flags(&self) -> String {
-        let flags = SubjectToken::identifiers(&self.tokens).map(|tokens| {
+    /// Returns the command that erases these tokens.
+    fn command(&self, tokens: &[SubjectToken]) -> String {
+        let flags = SubjectToken::identifiers(tokens).map(|tokens| {
             format!(" --token {}:{}", tokens[0].identifier_type, SubjectToken::format_group(tokens))
         });
-        format!("--only-named --namespace {}{}", self.namespace, flags.collect::<String>())
+        let flags: String = flags.collect();
+        format!("refrain erase --only-named --namespace {}{flags}", self.namespace)
     }
 }

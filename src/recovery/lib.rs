@@ -93,7 +93,8 @@ impl Recovery<'_> {
             if StoppedNode::HISTORY.iter().any(|name| self.directory.join(name).exists()) {
                 report.unreadable.push(
                     "cannot compare the committed opt-outs with the cluster: run this command \
-                     again with the permissions `backup`, `cluster`, `import` and `opt_out`"
+                     again with the permissions `backup`, `cluster`, `erase_person`, `import` and \
+                     `opt_out`"
                         .to_owned(),
                 );
             }

@@ -29,8 +29,8 @@ pub struct ReplayReport {
     pub is_replicated: bool,
     /// Number of repeated erasures. One that covered several namespaces counts once for each.
     pub erased: u64,
-    /// Number of erasures that were not repeated, because the person has opted in since.
-    pub outranked_erasures: u64,
+    /// The commands that would erase the identifiers that have opted in since their erasure.
+    pub outranked_erasures: Vec<String>,
     pub is_key_verified: bool,
 }
 

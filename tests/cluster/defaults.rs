@@ -260,3 +260,43 @@ async fn failed_connector_is_still_listed_after_a_restart() {
     let status = node.run(&["sync", "status"]);
     assert_contains(&String::from_utf8_lossy(&status.stdout), &["shop-texts"]);
 }
+
+#[tokio::test]
+async fn backup_keeps_the_evidence_keys_that_the_node_has_lost() {
+    let site = Site::new();
+    let mut node = Node::start_default(&site.path("node"), &[]).await;
+    let saved = site.opt_in(&node, "ada@example.com");
+    site.run(&node, &site.backup, 0);
+    site.opt_in(&node, "ben@example.com");
+    write_key(&node.data.join("sealing.key"), "1c");
+    node.restart().await;
+    node.until_ready().await;
+    for _ in 0..2 {
+        assert_contains(&site.run(&node, &site.backup, 65), &["missing for 1 opt-in,"]);
+    }
+    site.offline(RESTORE, 0);
+    let restored = Node::start_default(&site.path("restored"), &[]).await;
+    assert_contains(&site.run(&restored, &saved, 0), &["signed-form"]);
+}
+
+#[tokio::test]
+async fn bring_in_spares_only_the_identifier_that_has_returned_to_a_brand() {
+    let site = Site::new();
+    let mut old = Node::start_default(&site.path("old"), &[]).await;
+    site.run(&old, "namespace add films", 0);
+    site.run(&old, "namespace configure films --parent default", 0);
+    let phone = "--phone +12025550142 --namespace films";
+    site.run(&old, &format!("{OPT_IN} ada@example.com {phone}"), 0);
+    site.run(&old, &site.backup, 0);
+    site.run(&old, "erase --email ada@example.com --namespace films --yes", 0);
+    old.terminate().await;
+    site.offline(RESTORE, 0);
+    let node = Node::start_default(&site.path("restored"), &[]).await;
+    site.run(&node, &format!("opt-in {phone} --purpose ai_training --evidence form"), 0);
+
+    let output = site.run(&node, "cluster bring-in old", 0);
+    assert_contains(&output, &["refrain erase --only-named --namespace films --token phone:"]);
+    site.run(&node, &format!("check {phone} --purpose ai_training"), 0);
+    let history = site.run(&node, "history --email ada@example.com --namespace films", 0);
+    assert!(!history.contains("OPT_IN"), "{history}");
+}

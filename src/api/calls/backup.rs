@@ -51,12 +51,16 @@ impl Api {
     pub async fn export_evidence_keys(
         &self,
         call: Call,
-        request: ExportEvidenceKeysRequest,
+        mut request: ExportEvidenceKeysRequest,
     ) -> Result<ExportEvidenceKeysResponse, Failure> {
         let (authority, deadline) = (self.authority(), call.deadline.step());
+        request.with_token_key &= self.parts().token_key_source.is_generated();
+        // By default, the key also admits peers and signs links.
+        if request.with_token_key && call.caller.principal().as_str() == "anonymous" {
+            return Err(Input::TokenKeyWithheld.into());
+        }
         let mut page = authority.export_evidence_keys(&call.caller, request, deadline).await?;
-        if request.with_token_key && self.parts().token_key_source.is_generated() {
-            tracing::info!(principal = %call.caller.principal(), "exported the token key");
+        if request.with_token_key {
             page.token_key = self.parts().token_key.expose().to_vec();
         }
         Ok(page)

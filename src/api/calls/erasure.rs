@@ -167,6 +167,7 @@ impl Api {
             self.preview_erasure(&call, &mut erase, request.preview, deadline).await?;
         let preview = ErasePersonResponse {
             other_namespaces: count(others.len()),
+            whole_person: request.whole_person,
             request_id: request_id.to_string(),
             ..preview
         };

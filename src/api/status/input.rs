@@ -32,6 +32,9 @@ failures! {
         NamespaceRequired "NAMESPACE_REQUIRED"
             ("no namespace was chosen, and `default` is not in use although others are; choose a \
               namespace");
+        TokenKeyWithheld "TOKEN_KEY_WITHHELD"
+            ("a node without principals exports its token key only to a local caller")
+            FailedPrecondition "run the backup on the node's machine, or configure principals";
         CheckRequired "CHECK_REQUIRED" ("`check` is required");
         PageSizeInvalid "PAGE_SIZE_INVALID"
             (

@@ -18,9 +18,12 @@ impl BackupWriter<'_> {
             return Ok(());
         }
         // The range of revisions is empty.
-        let request = ExportEvidenceKeysRequest { with_token_key: true, ..Default::default() };
+        let recorded_at = self.keys.recorded_at;
+        let request =
+            ExportEvidenceKeysRequest { with_token_key: true, recorded_at, ..Default::default() };
         match self.client.export_evidence_keys(request).await {
             Ok(page) if !page.token_key.is_empty() => {
+                self.keys.recorded_at = page.recorded_at;
                 let encrypted = self.archive.recipients.encrypt(&Zeroizing::new(page.token_key))?;
                 self.token_key = Some(hex::encode(encrypted));
             }
@@ -41,6 +44,8 @@ impl BackupWriter<'_> {
             ));
             if error.code() == Code::PermissionDenied {
                 failure = failure.advise(NOT_PERMITTED);
+            } else if let Some(advice) = error.metadata().get("what_to_do") {
+                failure = failure.advise(advice);
             }
             return Err(failure);
         }

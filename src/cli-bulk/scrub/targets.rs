@@ -30,7 +30,12 @@ impl ScrubArgs {
             && !is_pipe(&allowed)
             && allowed.is_file()
         {
-            let removed = canonical_path(&allowed).and_then(std::fs::remove_file);
+            // A link must still lead to its file when the run writes it.
+            let removed = if allowed.is_symlink() {
+                std::fs::write(&allowed, "")
+            } else {
+                std::fs::remove_file(&allowed)
+            };
             removed.map_err(CommandError::file("write", &allowed))?;
         }
         Ok(())

@@ -45,10 +45,6 @@ fn warnings(report: &ReplayReport) -> impl Iterator<Item = String> {
              this command on another copy or on the directory of another old member, or resend \
              the opt-out requests that this node received",
         ),
-        (report.outranked_erasures > 0).then_some(
-            "some people were erased on this node, but have opted in to the cluster since. They \
-             were not erased again, so the cluster has their earlier history",
-        ),
         (!report.is_key_verified && report.replayed > 0).then_some(
             "the directory does not identify its token key; the opt-outs are in effect only if \
              the node used the cluster's key",
@@ -63,7 +59,13 @@ fn warnings(report: &ReplayReport) -> impl Iterator<Item = String> {
             pluralize(report.outranked, "recovered opt-out")
         )
     });
-    warnings.into_iter().flatten().map(str::to_owned).chain(outranked)
+    let returned = report.outranked_erasures.iter().map(|command| {
+        format!(
+            "an erasure was not repeated for identifiers that have opted in to the cluster since, \
+             so it has their earlier history. To erase that and the new consent, run `{command}`"
+        )
+    });
+    warnings.into_iter().flatten().map(str::to_owned).chain(returned).chain(outranked)
 }
 
 fn show(report: &ReplayReport, directory: &Path, session: &Session) -> CommandResult {

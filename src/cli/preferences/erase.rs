@@ -138,9 +138,15 @@ impl EraseArgs {
                 .advise("choose another path"));
         }
         let file = path.map(|path| Target::create(path, false, 0o600)).transpose()?;
+        let preview =
+            erase(session, ErasePersonRequest { preview: true, ..request.clone() }).await?;
+        if preview.whole_person != request.whole_person {
+            return Err(CommandError::rejected(
+                "nothing was erased: the node is too old to erase the whole person",
+            )
+            .advise("upgrade the cluster, or pass --only-named"));
+        }
         if !self.yes {
-            let preview =
-                erase(session, ErasePersonRequest { preview: true, ..request.clone() }).await?;
             let text = format!("the erasure would cover:\n{}", describe(&preview, named, true));
             if self.dry_run {
                 return output.show(text, json(&preview));

@@ -1,7 +1,6 @@
 //! Decrypts evidence and exports evidence keys. Both operations are audited: the access must be
 //! recorded as an event before any data is returned.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -12,7 +11,7 @@ use refrain_domain::{
 };
 use refrain_proto::{
     peer::OpenEvidenceRequest,
-    v1::{EvidenceKey, ExportEvidenceKeysResponse},
+    v1::{EvidenceKey, ExportEvidenceKeysRequest, ExportEvidenceKeysResponse},
 };
 use refrain_storage::journal::{Entry, JournalError};
 use tokio::time::{Instant, timeout_at};
@@ -85,16 +84,17 @@ impl Core {
         })
     }
 
-    /// Returns the first page of evidence keys for `revisions`. Before returning any keys, records
-    /// the export in an audit event. This step is skipped if `recorded_at` is the revision of a
-    /// recent audit event for an export by the same principal.
+    /// Returns the first page of the requested evidence keys. If there are any, or if the token key
+    /// is requested, first records the export in an audit event. This step is skipped if
+    /// `recorded_at` is the revision of a recent audit event for an export by the same principal.
     pub async fn export_evidence_keys(
         self: &Arc<Self>,
         principal: &Principal,
-        revisions: RangeInclusive<Revision>,
-        recorded_at: Revision,
+        request: ExportEvidenceKeysRequest,
         deadline: Instant,
     ) -> Result<ExportEvidenceKeysResponse, WriteError> {
+        let ExportEvidenceKeysRequest { from_revision, to_revision, recorded_at, .. } = request;
+        let revisions = from_revision..=to_revision;
         let now = self.read(deadline).await.map_err(WriteError::not_applied)?;
         let mut page = ExportEvidenceKeysResponse {
             to_revision: *revisions.end(),
@@ -110,6 +110,7 @@ impl Core {
             .with_loaded_state(|state| in_range(state, 1))
             .map_err(WriteError::not_applied)?
             .is_empty()
+            && !request.with_token_key
         {
             return Ok(page);
         }

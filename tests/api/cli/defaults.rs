@@ -1,10 +1,16 @@
 //! Commands with default settings, on a node with default settings.
 
+use refrain::node::config::SecretSource;
+use refrain::proto::v1::{ExportEvidenceKeysRequest, backup_service_client::BackupServiceClient};
 use serde_json::Value;
 use test_support::{assert_contains, eventually, http::exchange};
 
 use super::{Shell, command_for, run};
-use crate::{console::Browser, principals::ada_and_grace, support::Node};
+use crate::{
+    console::Browser,
+    principals::ada_and_grace,
+    support::{Node, assert_rejected},
+};
 
 const MAIL: &str = "--purpose marketing.email";
 
@@ -98,6 +104,9 @@ async fn unused_default_namespace_must_be_named() {
         let output = shell.expect(&format!("{line} {MAIL}"), 64).await;
         assert_contains(&output, &["--namespace"]);
     }
+    shell.write("sync.toml", "[postfix.mail]\nlisten = '127.0.0.1:0'\npurpose = 'sale'");
+    let output = shell.expect("sync --config sync.toml --once", 64).await;
+    assert_contains(&output, &["set `namespace` in each connector"]);
     shell.script("purpose list\n namespace list\n cluster status").await;
 
     // The API records an opt-out there, which does not make the namespace used.
@@ -142,6 +151,13 @@ async fn failed_scrub_leaves_no_earlier_allowed_file() {
     assert!(allowed.exists());
     shell.expect("scrub list.csv --purpose mistyped --force", 65).await;
     assert!(!allowed.exists());
+
+    shell.write("shared.csv", "last week");
+    std::os::unix::fs::symlink("shared.csv", &allowed).unwrap();
+    for (purpose, status, rows) in [("mistyped", 65, ""), ("sale", 0, "email\nada@example.com\n")] {
+        shell.expect(&format!("scrub list.csv --purpose {purpose} --force"), status).await;
+        assert_eq!(std::fs::read_to_string(allowed.with_file_name("shared.csv")).unwrap(), rows);
+    }
 }
 
 #[tokio::test]
@@ -156,4 +172,21 @@ async fn request_through_a_plain_nginx_proxy_is_not_local() {
             assert_eq!(response[9..].starts_with("200"), is_local, "{response}");
         }
     }
+}
+
+#[tokio::test]
+async fn token_key_export_is_recorded_and_withheld_from_anonymous_callers() {
+    let node = Node::start_with(|config| {
+        config.insecure = true;
+        config.token_key = SecretSource::Generated(config.data.join("token.key"));
+    })
+    .await;
+    let mut client = BackupServiceClient::new(node.channel.clone());
+    let request = ExportEvidenceKeysRequest { with_token_key: true, ..Default::default() };
+    let mut proxied = tonic::Request::new(request);
+    proxied.metadata_mut().insert("via", "proxy".parse().unwrap());
+    let refusal = client.export_evidence_keys(proxied).await;
+    assert_rejected(refusal, tonic::Code::FailedPrecondition, "TOKEN_KEY_WITHHELD");
+    let page = client.export_evidence_keys(request).await.unwrap().into_inner();
+    assert!(page.token_key.len() == 32 && page.recorded_at > 0);
 }

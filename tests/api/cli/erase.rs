@@ -139,3 +139,17 @@ async fn erasure_removes_free_text_about_the_person() {
     let events = shell.expect(export, 0).await;
     assert!(events.contains("Franklin-left") && !events.contains("Lovelace"), "{events}");
 }
+
+#[tokio::test]
+async fn erasure_asks_if_two_brands_know_an_id_with_nothing_in_common() {
+    let shell = Shell::new(Node::start().await);
+    shell.script(FAMILY).await;
+    shell.consent("--namespace films --email ada@example.com --id account:42").await;
+    shell.consent("--namespace sports --phone +12025550142 --id account:42").await;
+    let other = ["--namespace sports --phone +12025550142"];
+    let erase = format!("{ERASE_ADA} --namespace films");
+    assert_contains(&shell.expect(&erase, 77).await, &["SEVERAL_ACCOUNTS"]);
+    shell.assert_consents(&other, &[]).await;
+    shell.expect(&format!("{erase} --phone +12025550142"), 0).await;
+    shell.assert_consents(&[], &other).await;
+}

@@ -199,3 +199,9 @@ fn invalid_arguments_exit_64_and_help_exits_0() {
     assert!(stdout(&run(&node, "import --help")).contains(".refrain-import"));
     assert_eq!(node.calls(), 0);
 }
+
+#[test]
+fn erase_refuses_a_node_that_ignores_the_whole_person() {
+    let output = run(&Fake::start(), "erase --email ada@example.com --yes");
+    assert_contains(&stderr(&output), &["nothing was erased: the node is too old"]);
+}

@@ -393,7 +393,13 @@ impl PreferenceService for Api {
         .await
     }
 
-    async fn erase_person(&self, _: Request<ErasePersonRequest>) -> Reply<ErasePersonResponse> {
+    async fn erase_person(
+        &self,
+        request: Request<ErasePersonRequest>,
+    ) -> Reply<ErasePersonResponse> {
+        if request.get_ref().preview {
+            return Ok(Response::new(ErasePersonResponse::default()));
+        }
         Err(Status::unimplemented("the fake cluster erases nobody"))
     }
 

@@ -13,7 +13,7 @@ use crate::{
 
 /// The members of a graph that one consent or one person's links name in a namespace.
 pub(super) struct Group {
-    namespace: NamespaceId,
+    pub namespace: NamespaceId,
     pub members: Vec<usize>,
     /// The revision of a consent's evidence.
     pub evidence: Option<Revision>,
@@ -36,6 +36,7 @@ pub(super) struct Customers {
 
 /// The customer whom a request names.
 pub(super) struct Customer<'a> {
+    pub named: BTreeSet<Node>,
     pub own: BTreeSet<Node>,
     /// The groups that are not certainly the customer's.
     pub others: Vec<&'a Group>,
@@ -59,7 +60,7 @@ impl State {
         let id = self.namespaces.id(&erase.namespace)?;
         let reached = [&scope.0[..], &self.denied_in_children(id, erase)].concat();
         let all = Customers::new(self, id, erase, &reached)?;
-        let Customer { own, others, named_accounts } = all.requested_by(self, erase)?;
+        let Customer { own, others, named_accounts, .. } = all.requested_by(self, erase)?;
 
         let reached = all.find(self, &reached)?;
         let erased = all.find(self, &scope.0)?;
@@ -144,7 +145,7 @@ impl Customers {
         let in_relatives = self.find(state, &[&erase.related[..], &erase.children].concat())?;
         named.extend(in_relatives.into_iter().filter(|(_, within)| within.is_none()));
         let (own, others) = self.customer(&named, named_accounts > 0);
-        Ok(Customer { own, others, named_accounts })
+        Ok(Customer { named, own, others, named_accounts })
     }
 
     fn find_shared(&mut self, state: &State) {

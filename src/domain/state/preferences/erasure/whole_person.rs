@@ -1,7 +1,7 @@
 //! Finds the identifiers that only one customer uses. See "The whole person" in
 //! `docs/design/erasure.md`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use super::accounts::{Customer, Customers, Group, Node};
@@ -29,10 +29,11 @@ impl WholePerson {
             let id = state.namespaces.id(name)?;
             linked.extend(tokens.iter().filter_map(|one| all.graph.find(id, one.token)));
         }
-        let Customer { own, others, .. } = all.requested_by(state, erase)?;
+        let Customer { named, own, others, .. } = all.requested_by(state, erase)?;
         let is_exclusive = |at: &&usize| is_exclusive(state, &all, &own, **at);
         let exclusive = linked.iter().filter(is_exclusive).copied().collect();
         let is_ambiguous = leaves_account(&all, &own, &others, &linked)
+            || has_doubtful_account(&all, &own, &named)
             // An opt-out in the parent would deny the namesakes in its children.
             || own.iter().any(|(_, within)| *within == Some(all.graph.namespaces[0]));
         all.graph = mem::take(&mut all.graph).with_devices(state);
@@ -124,4 +125,30 @@ fn leaves_account(
             .of_type(linked.iter().copied(), &IdentifierType::ACCOUNT)
             .iter()
             .all(has_other_address)
+}
+
+/// Returns whether two namespaces know one of the customer's account IDs with addresses or numbers,
+/// but with none in common. The ID may then mean two people, unless the request names both sides.
+fn has_doubtful_account(all: &Customers, own: &BTreeSet<Node>, named: &BTreeSet<Node>) -> bool {
+    let mut contacts = BTreeMap::<Node, BTreeMap<NamespaceId, BTreeSet<usize>>>::new();
+    for group in &all.groups {
+        let of_type = |name: &IdentifierType| all.of_type(group.members.iter().copied(), name);
+        let found = &of_type(&IdentifierType::EMAIL) | &of_type(&IdentifierType::PHONE);
+        for account in of_type(&IdentifierType::ACCOUNT) {
+            let node = all.node(group.namespace, account);
+            if own.contains(&node) && !found.is_empty() {
+                contacts
+                    .entry(node)
+                    .or_default()
+                    .entry(group.namespace)
+                    .or_default()
+                    .extend(&found);
+            }
+        }
+    }
+    contacts.values().any(|known| {
+        let mut unnamed =
+            known.values().filter(|one| named.iter().all(|(at, _)| !one.contains(at)));
+        unnamed.any(|one| known.values().any(|other| one.is_disjoint(other)))
+    })
 }

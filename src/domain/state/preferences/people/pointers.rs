@@ -52,6 +52,19 @@ impl State {
         iter::successors(next(&shared), next).take(limits::MAX_CHILD_NAMESPACES)
     }
 
+    /// Returns the children's own tokens for a token of their parent, as far as they are known.
+    pub fn tokens_in_children(
+        &self,
+        parent: &Namespace,
+        shared: Token,
+    ) -> Vec<(&Namespace, Token)> {
+        let children = self.namespaces.id(parent).into_iter();
+        let children = children.flat_map(|id| self.namespaces.children(id));
+        children
+            .flat_map(|(id, name)| self.child_tokens(id, shared).map(move |token| (name, token)))
+            .collect()
+    }
+
     /// Returns the shared token for a token in a child, if it is known.
     pub fn shared_token(&self, child: NamespaceId, subject: &SubjectToken) -> Option<Token> {
         let parent = self.namespaces.parent(child)?;
