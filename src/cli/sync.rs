@@ -13,7 +13,7 @@ use refrain_cli_client::{
 };
 use refrain_client::Client;
 use refrain_domain::escaped;
-use refrain_proto::v1::{Connector, ConnectorState, ConnectorStatus, ListPurposesRequest};
+use refrain_proto::v1::{Connector, ConnectorState, ConnectorStatus};
 use refrain_sync::{Action, Change, Config, Counts, Difference, Summary};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;

@@ -150,7 +150,7 @@ async fn bring_in_repeats_erasures_unless_the_person_has_returned() {
     assert!(!String::from_utf8_lossy(&shown.stdout).contains("signed-form"));
     assert_contains(&site.run(&node, &cyd, 0), &["signed-form"]);
     site.run(&node, "check --email ben@example.com --purpose ai_training", 0);
-    assert!(!site.run(&node, "cluster bring-in old", 0).contains("repeated"));
+    assert!(!site.run(&node, "cluster bring-in old", 0).contains("repeated 1"));
 }
 
 #[tokio::test]

@@ -756,7 +756,7 @@ class ErasePersonRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: bool = ..., related_namespaces: bool = ..., preview: bool = ..., scope: _Optional[str] = ..., several_accounts: bool = ..., whole_person: bool = ...) -> None: ...
 
 class ErasePersonResponse(_message.Message):
-    __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces", "needs_several_accounts", "opted_out_devices")
+    __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces", "needs_several_accounts", "opted_out_devices", "whole_person")
     NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIER_TYPES_FIELD_NUMBER: _ClassVar[int]
     OTHER_IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
@@ -771,6 +771,7 @@ class ErasePersonResponse(_message.Message):
     INCOMPLETE_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     NEEDS_SEVERAL_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     OPTED_OUT_DEVICES_FIELD_NUMBER: _ClassVar[int]
+    WHOLE_PERSON_FIELD_NUMBER: _ClassVar[int]
     namespaces: _containers.RepeatedScalarFieldContainer[str]
     identifier_types: _containers.RepeatedScalarFieldContainer[str]
     other_identifiers: int
@@ -785,4 +786,5 @@ class ErasePersonResponse(_message.Message):
     incomplete_namespaces: _containers.RepeatedScalarFieldContainer[str]
     needs_several_accounts: bool
     opted_out_devices: int
-    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ..., needs_several_accounts: bool = ..., opted_out_devices: _Optional[int] = ...) -> None: ...
+    whole_person: bool
+    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ..., needs_several_accounts: bool = ..., opted_out_devices: _Optional[int] = ..., whole_person: bool = ...) -> None: ...
