@@ -1,7 +1,7 @@
 # Recovers the opt-outs and erasures from the volume of a node that can no longer start. Set that
 # node's name in `pod-name` and `claimName` below, and apply this Job before deleting the volume. It
-# is not part of the kustomization. Its access token needs the `backup`, `cluster`, `erase_person`,
-# `import` and `opt_out` permissions.
+# is not part of the kustomization. Its access token needs the `backup`, `cluster`, `erase`,
+# `erase_person`, `import` and `opt_out` permissions.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -50,6 +50,8 @@ pub struct EvidenceKeyWriter {
     pub missing: Option<MissingKeys>,
     /// Whether the last export lacked keys that were erased after the last received event.
     pub is_ahead: bool,
+    /// Whether a segment with an erased key was kept, because the cluster lacks its other keys.
+    pub keeps_erased: bool,
 }
 
 impl EvidenceKeyWriter {
@@ -113,6 +115,7 @@ impl EvidenceKeyWriter {
             archive.sweep(KEYS, &keep).await?;
             (self.live.saturating_sub(stored), NOT_PERMITTED, exit::REJECTED)
         };
+        self.keeps_erased = archive.segments(KEYS).iter().any(|(_, object)| object.erased);
         self.missing = (count > 0).then_some(MissingKeys { count, advice, status });
         (self.outdated, self.added) = (false, 0);
         Ok(())
@@ -130,7 +133,8 @@ impl EvidenceKeyWriter {
         revision: u64,
         retry: bool,
     ) -> Result<Option<(u64, u64)>, CommandError> {
-        let stored: BTreeMap<u64, ObjectInfo> = valid.iter().cloned().collect();
+        let mut stored: BTreeMap<u64, ObjectInfo> = archive.segments(KEYS).into_iter().collect();
+        stored.retain(|_, object| object.keys > 0);
         valid.retain(|(_, object)| !retry || object.unavailable == 0);
         let mut merged = self.added;
         while let Some((_, object)) = valid.pop_if(|(_, object)| {
@@ -198,9 +202,15 @@ impl EvidenceKeyWriter {
             }
         };
         let (name, keys) = (segment(KEYS, first), page.keys.len() as u64);
-        if page.unavailable + page.abandoned > 0
-            && let Some(old) = stored.get(&first).filter(|old| old.keys > keys)
-        {
+        let has_only_copy = |old: &&ObjectInfo| {
+            if old.erased {
+                // The erasure takes precedence once the operator has given up the other keys.
+                page.unavailable > old.unavailable
+            } else {
+                old.keys > keys && page.unavailable + page.abandoned > 0
+            }
+        };
+        if let Some(old) = stored.get(&first).filter(has_only_copy) {
             let unavailable = old.unavailable.min(page.unavailable);
             let abandoned = old.abandoned + old.unavailable - unavailable;
             let object = ObjectInfo { unavailable, abandoned, ..old.clone() };

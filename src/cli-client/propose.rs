@@ -35,7 +35,10 @@ impl ProposeArgs {
         if response.applied {
             lines = lines.iter().map(|line| labels::as_applied(line)).collect();
         }
-        lines.push(if response.applied {
+        lines.push(if response.applied && matches!(change, Change::UndoImport(_)) {
+            "applied; the import's opt-outs end in the background, within seconds for a small one"
+                .to_owned()
+        } else if response.applied {
             format!("applied, revision {}", group_digits(response.revision))
         } else {
             let id = &response.change_id;

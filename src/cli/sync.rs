@@ -414,7 +414,7 @@ async fn check_default_is_used(flags: &ClientArgs) -> Result<(), CommandError> {
     match client.purposes().await {
         Err(error) if error.reason() == "NAMESPACE_REQUIRED" => Err(CommandError::from(error)
             .reworded(
-                "a connector has no `namespace`, and `default` is not in use although others are",
+                "a connector has no `namespace`, and namespaces other than `default` have records",
             )
             .advise("set `namespace` in each connector's section of the configuration file")),
         _ => Ok(()),

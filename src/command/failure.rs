@@ -216,7 +216,8 @@ impl From<Error> for CommandError {
             "WIDENS_ALLOW" => advice
                 .push("add --propose, then have another principal approve the change".to_owned()),
             "NAMESPACE_REQUIRED" => advice.push(
-                "pass --namespace or set REFRAIN_NAMESPACE; `refrain namespace list` shows the names"
+                "pass --namespace or set REFRAIN_NAMESPACE, even for `default`; `refrain namespace \
+                 list` shows the names"
                     .to_owned(),
             ),
             "EXPRESSED_AT_REQUIRED" => advice.push(

@@ -1,13 +1,15 @@
 //! Repeats the erasures that a node applied after the history that it shares with the cluster.
 
+use std::collections::BTreeSet;
+
 use refrain_base::limits::MAX_IDENTIFIERS;
 use refrain_client::Client;
 use refrain_command::CommandError;
 use refrain_consensus::StoppedNode;
 use refrain_domain::{
-    Change, Detail, Event, Millis, Namespace, Revision, State, SubjectToken, TokenRole,
+    Change, Detail, Event, EventKind, Millis, Namespace, Revision, State, SubjectToken, TokenRole,
 };
-use refrain_proto::v1::ErasePersonRequest;
+use refrain_proto::v1::{EraseEvidenceRequest, ErasePersonRequest};
 use refrain_storage::OpenError;
 
 use super::{committed::preferences, report::ReplayReport, requests::identifiers, target};
@@ -17,10 +19,39 @@ pub struct Erasure {
     namespace: Namespace,
     tokens: Vec<SubjectToken>,
     at: Millis,
+    is_evidence_only: bool,
 }
 
-/// Returns the erasures after revision `shared`.
-pub fn find(node: &mut StoppedNode, shared: Revision) -> Vec<Erasure> {
+/// Returns the erasures after revision `shared`, and counts the changes that are not recovered.
+pub fn find(node: &mut StoppedNode, shared: Revision, report: &mut ReplayReport) -> Vec<Erasure> {
+    let mut found = find_people(node, shared);
+    let people: BTreeSet<Millis> = found.iter().map(|erasure| erasure.at).collect();
+    for revision in shared + 1..=node.state.revision() {
+        let Some(event) = node.leaf(revision).and_then(|leaf| Event::decode(&leaf).ok()) else {
+            continue;
+        };
+        let at = event.received_at;
+        match (event.kind, event.namespace, event.detail) {
+            // The erasure of a person may have kept some evidence for another customer.
+            (_, Some(namespace), Detail::ErasedEvidence(erased)) if !people.contains(&at) => {
+                found.push(Erasure {
+                    namespace,
+                    tokens: erased.tokens,
+                    at,
+                    is_evidence_only: true,
+                });
+            }
+            (EventKind::OptIn, ..) => report.unrecovered_opt_ins += 1,
+            (EventKind::Purpose | EventKind::NamespaceSettings | EventKind::SchemaFloor, ..) => {
+                report.unrecovered_settings += 1;
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+fn find_people(node: &mut StoppedNode, shared: Revision) -> Vec<Erasure> {
     let mut revisions: Vec<_> = node.state.erased_subjects().revisions().collect();
     revisions.retain(|revision| *revision > shared);
     revisions.sort_unstable();
@@ -43,7 +74,12 @@ pub fn find(node: &mut StoppedNode, shared: Revision) -> Vec<Erasure> {
                 let primary =
                     |one: &SubjectToken| SubjectToken { role: TokenRole::Primary, ..one.clone() };
                 let tokens = event.subjects().map(primary).collect();
-                found.push(Erasure { namespace: namespace.clone(), tokens, at });
+                found.push(Erasure {
+                    namespace: namespace.clone(),
+                    tokens,
+                    at,
+                    is_evidence_only: false,
+                });
             }
         }
     }
@@ -68,27 +104,35 @@ pub async fn recover(
             report.outranked_erasures.push(erasure.command(&returned.concat()));
         }
         erasure.tokens = absent.concat();
-        if erasure.tokens.is_empty() {
-            continue;
-        }
-        let mut is_complete = true;
-        for identifiers in identifiers(&erasure.tokens).chunks(MAX_IDENTIFIERS) {
-            let request = ErasePersonRequest {
-                namespace: erasure.namespace.to_string(),
-                identifiers: identifiers.to_vec(),
-                ..ErasePersonRequest::default()
-            };
-            if let Err(error) = client.erase_person(request).await {
+        match erasure.repeat(client).await {
+            Ok(has_erased) => report.erased += u64::from(has_erased),
+            Err(error) => {
                 report.reasons.insert(format!("`{}`: {error}", erasure.command(&erasure.tokens)));
-                is_complete = false;
             }
         }
-        report.erased += u64::from(is_complete);
     }
     Ok(())
 }
 
 impl Erasure {
+    /// Returns whether there was anything to erase.
+    async fn repeat(&self, client: &Client) -> Result<bool, refrain_client::Error> {
+        let mut has_erased = false;
+        for chunk in identifiers(&self.tokens).chunks(MAX_IDENTIFIERS) {
+            let (namespace, identifiers) = (self.namespace.to_string(), chunk.to_vec());
+            if self.is_evidence_only {
+                // The node recorded an event for each page, so one call for each is enough.
+                let request = EraseEvidenceRequest { namespace, identifiers, ..Default::default() };
+                has_erased |= client.erase_evidence(request).await?.erased > 0;
+            } else {
+                let request = ErasePersonRequest { namespace, identifiers, ..Default::default() };
+                client.erase_person(request).await?;
+                has_erased = true;
+            }
+        }
+        Ok(has_erased)
+    }
+
     fn is_in(&self, cluster: &State, tokens: &[SubjectToken]) -> bool {
         let erased = cluster.erased_subjects();
         let mut latest = tokens.iter().map(|one| erased.get(&self.namespace, one.token));
@@ -115,6 +159,7 @@ impl Erasure {
             format!(" --token {}:{}", tokens[0].identifier_type, SubjectToken::format_group(tokens))
         });
         let flags: String = flags.collect();
-        format!("refrain erase --only-named --namespace {}{flags}", self.namespace)
+        let command = if self.is_evidence_only { "evidence erase" } else { "erase --only-named" };
+        format!("refrain {command} --namespace {}{flags}", self.namespace)
     }
 }

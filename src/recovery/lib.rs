@@ -93,8 +93,8 @@ impl Recovery<'_> {
             if StoppedNode::HISTORY.iter().any(|name| self.directory.join(name).exists()) {
                 report.unreadable.push(
                     "cannot compare the committed opt-outs with the cluster: run this command \
-                     again with the permissions `backup`, `cluster`, `erase_person`, `import` and \
-                     `opt_out`"
+                     again with the permissions `backup`, `cluster`, `erase`, `erase_person`, \
+                     `import` and `opt_out`"
                         .to_owned(),
                 );
             }
@@ -110,7 +110,7 @@ impl Recovery<'_> {
         report.is_key_verified = self.check_key(&node, &head)?;
         let (shared, has_diverged) = target::shared_history(client, &mut node, &head).await?;
         let opt_outs = committed::find(&mut node, shared);
-        let erasures = erasures::find(&mut node, shared);
+        let erasures = erasures::find(&mut node, shared, report);
         if node.is_inconsistent {
             let reason = "some events differ from those of the Raft log";
             node.errors.push(OpenError::damaged("journal", reason));

@@ -31,6 +31,10 @@ pub struct ReplayReport {
     pub erased: u64,
     /// The commands that would erase the identifiers that have opted in since their erasure.
     pub outranked_erasures: Vec<String>,
+    /// Number of opt-ins that are not in the shared history.
+    pub unrecovered_opt_ins: u64,
+    /// Number of changes to purposes and settings that are not in the shared history.
+    pub unrecovered_settings: u64,
     pub is_key_verified: bool,
 }
 

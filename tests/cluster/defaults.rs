@@ -300,3 +300,47 @@ async fn bring_in_spares_only_the_identifier_that_has_returned_to_a_brand() {
     let history = site.run(&node, "history --email ada@example.com --namespace films", 0);
     assert!(!history.contains("OPT_IN"), "{history}");
 }
+
+#[tokio::test]
+async fn erasure_does_not_cost_the_backup_its_only_copy_of_other_keys() {
+    let site = Site::new();
+    let mut node = Node::start_default(&site.path("node"), &[]).await;
+    let [ada, ben] = ["ada", "ben"].map(|name| site.opt_in(&node, &format!("{name}@example.com")));
+    site.run(&node, &site.backup, 0);
+    write_key(&node.data.join("sealing.key"), "1c");
+    node.restart().await;
+    node.until_ready().await;
+    site.run(&node, "erase --email ada@example.com --yes", 0);
+    for _ in 0..2 {
+        assert_contains(&site.run(&node, &site.backup, 65), &["keys of erased evidence"]);
+    }
+    site.offline(RESTORE, 0);
+    let restored = Node::start_default(&site.path("restored"), &[]).await;
+    assert_contains(&site.run(&restored, &ben, 0), &["signed-form"]);
+    assert!(!site.run(&restored, &ada, 65).contains("signed-form"));
+}
+
+#[tokio::test]
+async fn bring_in_erases_evidence_and_counts_what_it_leaves() {
+    let site = Site::new();
+    let mut old = Node::start_default(&site.path("old"), &[]).await;
+    let show = site.opt_in(&old, "ada@example.com");
+    site.run(&old, &site.backup, 0);
+    site.run(&old, "evidence erase --email ada@example.com", 0);
+    site.run(&old, "purpose put sale --default-deny", 0);
+    old.terminate().await;
+    site.offline(RESTORE, 0);
+    let node = Node::start_default(&site.path("restored"), &[]).await;
+    let output = site.run(&node, "cluster bring-in old", 0);
+    assert_contains(&output, &["repeated 1 erasure", "not recovered: 0 opt-ins, 1 change of"]);
+    assert!(!site.run(&node, &show, 65).contains("signed-form"));
+    site.run(&node, "check --email ada@example.com --purpose profiling", 0);
+}
+
+#[tokio::test]
+async fn backup_of_an_emptied_node_advises_a_restore() {
+    let site = Site::new();
+    site.run(&Node::start_default(&site.path("node"), &[]).await, &site.backup, 0);
+    let empty = Node::start_default(&site.path("empty"), &[]).await;
+    assert_contains(&site.run(&empty, &site.backup, 77), &["allows everyone", "refrain restore"]);
+}

@@ -53,7 +53,7 @@ def test_render_without_cluster_access_has_no_init_job(values: str) -> None:
     ("values", "name", "permissions"),
     [
         ("bringIn=-1", "jobs", {"cluster", "opt_out"}),
-        ("bringIn=0", "jobs", {"cluster", "opt_out", "backup", "import", "erase_person"}),
+        ("bringIn=0", "jobs", {"cluster", "opt_out", "backup", "import", "erase", "erase_person"}),
         ("", "backup", {"backup", "evidence"}),
     ],
 )

@@ -30,8 +30,7 @@ failures! {
         CorrelationIdInvalid "CORRELATION_ID_INVALID"
             ("`correlation_id` must be at most {} bytes", limits::MAX_CORRELATION_ID_BYTES);
         NamespaceRequired "NAMESPACE_REQUIRED"
-            ("no namespace was chosen, and `default` is not in use although others are; choose a \
-              namespace");
+            ("choose a namespace: `default` has at most opt-outs, and other namespaces have records");
         TokenKeyWithheld "TOKEN_KEY_WITHHELD"
             ("a node without principals exports its token key only to a local caller")
             FailedPrecondition "run the backup on the node's machine, or configure principals";

@@ -18,8 +18,9 @@ impl BackupWriter<'_> {
                     existing.cluster_id
                 );
                 Err(CommandError::rejected(message).advise(
-                    "choose a new destination; a restored cluster has a new ID and needs its own \
-                     backup",
+                    "if the node has lost its data, it now allows everyone: stop it, and run \
+                     `refrain restore`. If it was restored, it has a new ID, so choose a new \
+                     destination",
                 ))
             }
             _ => Ok(()),

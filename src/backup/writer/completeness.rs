@@ -49,6 +49,13 @@ impl BackupWriter<'_> {
             }
             return Err(failure);
         }
+        if self.keys.keeps_erased {
+            return Err(CommandError::data(
+                "the opt-outs were saved, but the backup still has keys of erased evidence, because \
+                 they are stored with the only copy of other keys",
+            )
+            .advise("resolve the UNREADABLE EVIDENCE alarm in `refrain cluster status`"));
+        }
         let Some(missing) = &self.keys.missing else {
             return Ok(());
         };

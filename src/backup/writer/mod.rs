@@ -455,7 +455,10 @@ impl<'a> BackupWriter<'a> {
                 group_digits(self.journal.revision),
                 group_digits(self.backed_up_revision())
             ))
-            .advise("keep the existing backup, and choose a new destination"));
+            .advise(
+                "it may allow people who have opted out: stop it, restore this backup, and run \
+                 `refrain cluster bring-in` with a node's old directory",
+            ));
         }
         self.close_full_segment().await?;
         Ok(signed_checkpoint)

@@ -12,8 +12,8 @@ use serde_json::json;
 /// Sends the opt-outs that the cluster lacks: those in the node's snapshot, Raft log and journal,
 /// those that it spooled, and those that were overwritten in its log. Later opt-ins stay in effect.
 /// Erasures that the cluster lacks are repeated. The node must have used the cluster's token key.
-/// Requires the `backup`, `cluster`, `erase_person`, `import` and `opt_out` permissions, and at
-/// least as much memory as a node.
+/// Requires the `backup`, `cluster`, `erase`, `erase_person`, `import` and `opt_out` permissions,
+/// and at least as much memory as a node.
 ///
 /// If opt-outs may be lost in a damaged file or the cluster rejects one, the command sends the
 /// others and exits with status 65. Keep the directory until it exits with status 0.
@@ -65,7 +65,17 @@ fn warnings(report: &ReplayReport) -> impl Iterator<Item = String> {
              so it has their earlier history. To erase that and the new consent, run `{command}`"
         )
     });
-    warnings.into_iter().flatten().map(str::to_owned).chain(returned).chain(outranked)
+    let (opt_ins, settings) = (report.unrecovered_opt_ins, report.unrecovered_settings);
+    let unrecovered = (opt_ins + settings > 0).then(|| {
+        format!(
+            "not recovered: {}, {} of purposes or settings, and any new links between \
+             identifiers. Repeat those that still apply",
+            pluralize(opt_ins, "opt-in"),
+            pluralize(settings, "change")
+        )
+    });
+    let warnings = warnings.into_iter().flatten().map(str::to_owned);
+    warnings.chain(unrecovered).chain(returned).chain(outranked)
 }
 
 fn show(report: &ReplayReport, directory: &Path, session: &Session) -> CommandResult {

@@ -127,7 +127,7 @@ async fn console_does_not_preselect_an_unused_default_namespace() {
         browser.get(page).await.assert_contains("<option value=\"\">Choose");
     }
     let refused = browser.post("/console/person/opt-out", "who=ada@example.com&what=all").await;
-    refused.assert_contains("choose a namespace");
+    refused.assert_contains("Choose a namespace:");
     shell.expect("check --email ada@example.com --purpose sale --namespace default", 0).await;
 }
 

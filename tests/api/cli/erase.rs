@@ -153,3 +153,33 @@ async fn erasure_asks_if_two_brands_know_an_id_with_nothing_in_common() {
     shell.expect(&format!("{erase} --phone +12025550142"), 0).await;
     shell.assert_consents(&[], &other).await;
 }
+
+#[tokio::test]
+async fn erasure_follows_a_change_of_address_despite_a_phone_number() {
+    for address in ["ada@example.com", "ada@example.org"] {
+        let shell = Shell::new(Node::start().await);
+        shell.consent("--email ada@example.com --id account:42 --phone +12025550142").await;
+        shell.expect("identifiers link --id account:42 --email ada@example.org", 0).await;
+        let output = shell.expect(&format!("erase --email {address} --yes"), 0).await;
+        assert_contains(&output, &["1 account ID, 2 email addresses, 1 phone number\n"]);
+    }
+}
+
+#[tokio::test]
+async fn erasure_of_a_guest_spares_the_account_that_shares_the_number() {
+    let shell = Shell::new(Node::start().await);
+    shell.consent("--email ben@example.com --id account:42 --phone +12025550142").await;
+    shell.expect("identifiers link --email ada@example.com --phone +12025550142", 0).await;
+    shell.expect(ERASE_ADA, 0).await;
+    shell.assert_consents(&["--id account:42", "--email ben@example.com"], &[]).await;
+}
+
+#[tokio::test]
+async fn preview_names_devices_and_counts_ids_that_are_not_linked() {
+    let shell = Shell::new(Node::start().await);
+    shell.script(FAMILY).await;
+    shell.consent("--namespace films --email ada@example.com --id device:own --id crm:5").await;
+    let preview =
+        shell.expect("erase --email ada@example.com --namespace films --dry-run", 0).await;
+    assert_contains(&preview, &["1 device ID", "not covered: 1 linked identifier"]);
+}

@@ -1,7 +1,7 @@
 {{- $grants := dict
   "admin" (list "check" "opt_out" "opt_in" "import" "watch" "audit" "registry" "override" "cluster" "metrics" "report" "erase" "erase_person" "evidence" "backup")
   "jobs" (list "cluster" "opt_out") }}
-{{- if ge (int .Values.bringIn) 0 }}{{ $_ := set $grants "jobs" (concat $grants.jobs (list "backup" "import" "erase_person")) }}{{ end }}
+{{- if ge (int .Values.bringIn) 0 }}{{ $_ := set $grants "jobs" (concat $grants.jobs (list "backup" "import" "erase" "erase_person")) }}{{ end }}
 {{- if .Values.backup.enabled }}{{ $_ := set $grants "backup" (list "backup" "evidence") }}{{ end }}
 {{- if .Values.sync.enabled }}{{ $_ := set $grants "sync" (concat (list "check" "import" "watch") .Values.sync.extraPermissions) }}{{ end }}
 {{- if .Values.monitoring.serviceMonitor }}{{ $_ := set $grants "metrics" (list "metrics") }}{{ end }}

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{scope::ErasureScope, whole_person::WholePerson};
 use crate::state::preferences::Key;
 use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::store::record::Statement;
 use crate::state::{State, registry::NamespaceId};
 use crate::{
     ErasePerson, Feature, IdentifierType, Namespace, Rejection, Revision, SubjectToken, Token,
@@ -30,6 +31,8 @@ pub(super) struct Customers {
     pub shared: BTreeSet<usize>,
     /// The numbers that are known to have joined two people who are still linked.
     joining: BTreeSet<usize>,
+    /// The numbers and devices that may be all that connects two linked addresses.
+    doubtful: BTreeSet<usize>,
     /// The account IDs that two namespaces use with different addresses.
     colliding: BTreeSet<usize>,
 }
@@ -73,6 +76,22 @@ impl State {
         // Evidence that names only erased identifiers is nobody else's.
         let remains = |group: &Group| all.nodes(group).any(|node| !erased.contains(&node));
         Ok(others.into_iter().filter(|one| remains(one)).filter_map(|one| one.evidence).collect())
+    }
+
+    /// Counts the tokens outside a scope that have consented together with one inside it, such as
+    /// IDs of a type that is not linked. The result is that of the namespace with the most.
+    pub fn consenting_with(&self, scope: &ErasureScope) -> usize {
+        let counts = scope.0.iter().filter_map(|(name, covered)| {
+            let id = self.namespaces.id(name).ok()?;
+            let named = self.evidence_naming(id, covered).into_iter().flat_map(|(_, all)| all);
+            let mut others: BTreeSet<Token> = named.collect();
+            others.retain(|token| {
+                covered.iter().all(|one| one.token != *token)
+                    && self.records.get(&Key::new(id, *token)).visible().any(Statement::opts_in)
+            });
+            Some(others.len())
+        });
+        counts.max().unwrap_or(0)
     }
 
     /// Returns the revision and tokens of all evidence that names one of the subjects.
@@ -128,8 +147,15 @@ impl Customers {
         });
         let groups = consents.chain(links).collect();
         let none = BTreeSet::new;
-        let mut all = Self { graph, groups, shared: none(), joining: none(), colliding: none() };
-        all.find_shared(state);
+        let mut all = Self {
+            graph,
+            groups,
+            shared: none(),
+            joining: none(),
+            doubtful: none(),
+            colliding: none(),
+        };
+        all.find_shared(state, erase.whole_person);
         all.colliding = all.colliding_accounts();
         Ok(all)
     }
@@ -148,7 +174,9 @@ impl Customers {
         Ok(Customer { named, own, others, named_accounts })
     }
 
-    fn find_shared(&mut self, state: &State) {
+    /// For the whole person, a change of address alone casts no doubt on a number. The erasure would
+    /// otherwise miss the account, and delete the link to it.
+    fn find_shared(&mut self, state: &State, is_whole_person: bool) {
         let graph = &self.graph;
         let persons = graph.persons(state, None);
         let addresses = self.of_type(0..persons.len(), &IdentifierType::EMAIL).len();
@@ -163,12 +191,15 @@ impl Customers {
                 });
                 ends.filter(|end| *end != at && persons[*end] == persons[at]).count() == 2
             };
-            let is_contested = |key: Key| {
-                let own = SubjectToken { token: key.token(), ..member.subject.clone() };
-                state.is_contested(key.namespace(), &[own])
-            };
-            if addresses > 1 || member.keys().any(is_contested) {
+            let own = |key: Key| [SubjectToken { token: key.token(), ..member.subject.clone() }];
+            let is_contested = member.keys().any(|at| state.is_contested(at.namespace(), &own(at)));
+            let looks_shared =
+                || member.keys().any(|at| state.looks_shared(at.namespace(), &own(at)));
+            if addresses > 1 || is_contested {
                 self.shared.insert(at);
+            }
+            if is_contested || !is_whole_person || name.is_device() || looks_shared() {
+                self.doubtful.insert(at);
             }
             if member.keys().any(joins) {
                 self.joining.insert(at);
@@ -231,7 +262,7 @@ impl Customers {
     pub fn is_one_person(&self, Group { members, evidence, .. }: &Group) -> bool {
         let addresses = self.of_type(members.iter().copied(), &IdentifierType::EMAIL).len();
         let may_join =
-            |at: &usize| self.joining.contains(at) || addresses > 1 && self.shared.contains(at);
+            |at: &usize| self.joining.contains(at) || addresses > 1 && self.doubtful.contains(at);
         evidence.is_some() || !members.iter().any(may_join)
     }
 

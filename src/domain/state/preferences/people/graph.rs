@@ -216,7 +216,13 @@ impl Graph {
         for (key, ends) in all {
             let id = state.namespaces.owner(key.namespace());
             for end in ends.iter().filter(|end| end.is_owner() == owners) {
-                added.push(self.add(state, id, &end.subject(key)));
+                let subject = end.subject(key);
+                let at = self.add(state, id, &subject);
+                // The search may have started from a token of unknown type.
+                if self.members[at].subject.identifier_type == IdentifierType::NONE {
+                    self.members[at].subject = subject.without_parent();
+                }
+                added.push(at);
             }
         }
         added
