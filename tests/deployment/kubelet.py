@@ -100,10 +100,9 @@ class Kubelet:
         args += [f"--volume={mount}" for mount in mounts] + [
             f"--env={name}={value}" for name, value in environment.items()
         ]
+        labels = pod["metadata"].get("labels", {}).items()
         for (kind, within, name), service in self.objects.items():
-            if (kind, within) == ("Service", namespace) and service["spec"]["selector"].items() <= pod["metadata"][
-                "labels"
-            ].items():
+            if (kind, within) == ("Service", namespace) and service["spec"]["selector"].items() <= labels:
                 args.append(f"--network-alias={name}.{namespace}.svc")
                 # A pod that is not ready has a DNS name only if its Service publishes it.
                 if spec.get("subdomain") == name and service["spec"].get("publishNotReadyAddresses"):
