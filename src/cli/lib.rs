@@ -272,6 +272,9 @@ impl Cli {
                 {
                     purpose.reject_namespace()?;
                 }
+                if let ClientCommand::Scrub(scrub) = &*command {
+                    scrub.prepare()?;
+                }
                 let resolved = client.resolve(on_command_line);
                 let result = resolved.and_then(|()| {
                     let run = async {

@@ -1,6 +1,10 @@
 //! What a node with default settings survives: a lost disk, a replaced key and a restart.
 
-use std::{fs, path::Path, process::Stdio};
+use std::{
+    fs,
+    path::Path,
+    process::{Command, Stdio},
+};
 
 use refrain::node::auth::Permission;
 use refrain::proto::v1::{
@@ -343,4 +347,28 @@ async fn backup_of_an_emptied_node_advises_a_restore() {
     site.run(&Node::start_default(&site.path("node"), &[]).await, &site.backup, 0);
     let empty = Node::start_default(&site.path("empty"), &[]).await;
     assert_contains(&site.run(&empty, &site.backup, 77), &["allows everyone", "refrain restore"]);
+}
+
+#[tokio::test]
+async fn rolled_back_node_cannot_damage_its_backup() {
+    let site = Site::new();
+    let mut node = Node::start_default(&site.path("node"), &[]).await;
+    let opt_out = |name| format!("opt-out --email {name}@example.com --purpose sale");
+    site.run(&node, &site.backup, 0);
+    node.terminate().await;
+    let copy = Command::new("cp").arg("-a").arg(&node.data).arg(site.path("earlier")).status();
+    assert!(copy.unwrap().success());
+    node.restart().await;
+    node.until_ready().await;
+    for name in ["ada", "ben", "cyd"] {
+        site.run(&node, &opt_out(name), 0);
+    }
+    site.run(&node, &site.backup, 0);
+
+    let earlier = Node::start_default(&site.path("earlier"), &[]).await;
+    for name in ["dee", "eve", "fay", "gus", "hal"] {
+        site.run(&earlier, &opt_out(name), 0);
+        assert_contains(&site.run(&earlier, &site.backup, 77), &["restore this backup"]);
+    }
+    site.offline(VERIFY, 0);
 }

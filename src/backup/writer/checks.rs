@@ -3,11 +3,35 @@
 use refrain_command::CommandError;
 use refrain_formats::labels::group_digits;
 use refrain_proof::{Checkpoint, KnownKey, VerifierKeys};
+use refrain_proto::v1::StateHead;
 
 use super::BackupWriter;
 use crate::manifest::Manifest;
 
+/// The advice for a cluster whose history is not the one in the backup.
+pub(super) const RESTORE: &str = "if a disk was rolled back, the cluster may allow people who have \
+    opted out: stop it, restore this backup, and run `refrain cluster bring-in` with a node's \
+    directory";
+
+fn diverged(revision: u64) -> CommandError {
+    CommandError::rejected(format!(
+        "the cluster's journal and the backup's journal differ at or before revision {}; one of \
+         the two journals has been modified",
+        group_digits(revision)
+    ))
+    .advise(RESTORE)
+}
+
 impl BackupWriter<'_> {
+    /// Fails if a state would overwrite a different one of the same revision. The journals are
+    /// compared only after the state has been written.
+    pub(super) fn check_same_history(&self, head: &StateHead) -> Result<(), CommandError> {
+        let mut states = self.existing.iter().map(|existing| &existing.state).chain(&self.base);
+        let hash = hex::encode(&head.hash);
+        let differs = states.any(|state| state.revision == head.revision && state.hash != hash);
+        (!differs).ok_or_else(|| diverged(head.revision))
+    }
+
     /// Fails if the destination contains the backup of a different cluster.
     pub(super) fn check_same_cluster(&self, cluster_id: &str) -> Result<(), CommandError> {
         match &self.existing {
@@ -48,12 +72,7 @@ impl BackupWriter<'_> {
                 if existing.journal.revision == self.journal.revision
                     && existing.journal.root != hex::encode(self.journal.tree.root()) =>
             {
-                Err(CommandError::rejected(format!(
-                    "the cluster's journal and the backup's journal differ at or before revision \
-                     {}; one of the two journals has been modified",
-                    group_digits(self.journal.revision)
-                ))
-                .advise("keep the existing backup for investigation, and choose a new destination"))
+                Err(diverged(self.journal.revision))
             }
             _ => Ok(()),
         }

@@ -315,6 +315,7 @@ impl<'a> BackupWriter<'a> {
             let part = part?;
             if let Some(head) = part.head {
                 self.check_same_cluster(&hex::encode(&head.cluster_id))?;
+                self.check_same_history(&head)?;
                 let existing = self.existing.as_ref().map(|existing| existing.state.clone());
                 if let Some(existing) = existing.filter(|existing| {
                     existing.hash == hex::encode(&head.hash) && self.has_state(existing)
@@ -455,10 +456,7 @@ impl<'a> BackupWriter<'a> {
                 group_digits(self.journal.revision),
                 group_digits(self.backed_up_revision())
             ))
-            .advise(
-                "it may allow people who have opted out: stop it, restore this backup, and run \
-                 `refrain cluster bring-in` with a node's old directory",
-            ));
+            .advise(checks::RESTORE));
         }
         self.close_full_segment().await?;
         Ok(signed_checkpoint)

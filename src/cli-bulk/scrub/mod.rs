@@ -102,16 +102,20 @@ pub struct ScrubArgs {
 }
 
 impl ScrubArgs {
+    /// Does what must precede every possible failure, including one to connect.
+    pub fn prepare(&self) -> Result<(), CommandError> {
+        // A workbook or an archive is scrubbed into a CSV file.
+        let is_converted =
+            self.file.extension().is_some_and(|name| name == "xlsx" || name == "zip");
+        self.remove_previous(is_converted.then_some("csv"))
+    }
+
     pub fn run(self, session: &Session) -> CommandFuture<'_> {
         Box::pin(self.execute(session))
     }
 
     async fn execute(mut self, session: &Session) -> CommandResult {
         let output = &session.output;
-        // A workbook or an archive is scrubbed into a CSV file.
-        let is_converted =
-            self.file.extension().is_some_and(|name| name == "xlsx" || name == "zip");
-        self.remove_previous(is_converted.then_some("csv"))?;
         let read_failure = CommandError::file("read", &self.file);
         let (input, bar) = open_list(&self.file, "scrubbing").map_err(&read_failure)?;
         // Output files are created only next to a regular file.

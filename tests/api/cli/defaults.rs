@@ -149,8 +149,11 @@ async fn failed_scrub_leaves_no_earlier_allowed_file() {
     shell.expect(&format!("scrub list.csv {MAIL}"), 0).await;
     shell.expect(&format!("scrub list.csv {MAIL}"), 64).await;
     assert!(allowed.exists());
-    shell.expect("scrub list.csv --purpose mistyped --force", 65).await;
-    assert!(!allowed.exists());
+    for (flags, status) in [("mistyped", 65), ("sale --token-file missing", 64)] {
+        shell.write("list.allowed.csv", "last week");
+        shell.expect(&format!("scrub list.csv --force --purpose {flags}"), status).await;
+        assert!(!allowed.exists());
+    }
 
     shell.write("shared.csv", "last week");
     std::os::unix::fs::symlink("shared.csv", &allowed).unwrap();

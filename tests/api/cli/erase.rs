@@ -80,6 +80,8 @@ async fn erasure_spares_another_brands_customer_with_the_same_id() {
     shell.consent("--namespace films --email ada@example.com --id account:42").await;
     shell.consent("--namespace sports --email ben@example.com --id account:42").await;
     shell.expect(&format!("{ERASE_ADA} --namespace films"), 0).await;
+    let again = shell.expect(&format!("{ERASE_ADA} --id account:42 --namespace films"), 77).await;
+    assert_contains(&again, &["SEVERAL_ACCOUNTS"]);
     shell
         .assert_consents(
             &["--namespace sports --email ben@example.com", "--namespace sports --id account:42"],

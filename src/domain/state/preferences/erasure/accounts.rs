@@ -174,8 +174,8 @@ impl Customers {
         Ok(Customer { named, own, others, named_accounts })
     }
 
-    /// For the whole person, a change of address alone casts no doubt on a number. The erasure would
-    /// otherwise miss the account, and delete the link to it.
+    /// For the whole person, a change of address alone casts no doubt on a number. The erasure
+    /// would otherwise miss the account, and delete the link to it.
     fn find_shared(&mut self, state: &State, is_whole_person: bool) {
         let graph = &self.graph;
         let persons = graph.persons(state, None);

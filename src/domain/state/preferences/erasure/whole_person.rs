@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use super::accounts::{Customer, Customers, Group, Node};
-use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::{Key, people::graph::Graph};
 use crate::state::{State, registry::NamespaceId};
 use crate::{ErasePerson, IdentifierType, Rejection, SubjectToken, Token, TokenRole};
 
@@ -33,7 +33,7 @@ impl WholePerson {
         let is_exclusive = |at: &&usize| is_exclusive(state, &all, &own, **at);
         let exclusive = linked.iter().filter(is_exclusive).copied().collect();
         let is_ambiguous = leaves_account(&all, &own, &others, &linked)
-            || has_doubtful_account(&all, &own, &named)
+            || has_doubtful_account(state, &all, &own, &named)
             // An opt-out in the parent would deny the namesakes in its children.
             || own.iter().any(|(_, within)| *within == Some(all.graph.namespaces[0]));
         all.graph = mem::take(&mut all.graph).with_devices(state);
@@ -129,7 +129,13 @@ fn leaves_account(
 
 /// Returns whether two namespaces know one of the customer's account IDs with addresses or numbers,
 /// but with none in common. The ID may then mean two people, unless the request names both sides.
-fn has_doubtful_account(all: &Customers, own: &BTreeSet<Node>, named: &BTreeSet<Node>) -> bool {
+/// A namespace that has erased the ID has nothing in common with one that has not.
+fn has_doubtful_account(
+    state: &State,
+    all: &Customers,
+    own: &BTreeSet<Node>,
+    named: &BTreeSet<Node>,
+) -> bool {
     let mut contacts = BTreeMap::<Node, BTreeMap<NamespaceId, BTreeSet<usize>>>::new();
     for group in &all.groups {
         let of_type = |name: &IdentifierType| all.of_type(group.members.iter().copied(), name);
@@ -146,9 +152,16 @@ fn has_doubtful_account(all: &Customers, own: &BTreeSet<Node>, named: &BTreeSet<
             }
         }
     }
-    contacts.values().any(|known| {
+    contacts.iter().any(|((account, _), known)| {
+        let is_erased = |id: NamespaceId| {
+            let subjects = all.graph.members[*account].subjects(state, id);
+            subjects.iter().any(|one| state.erasures.get(&Key::new(id, one.token)).is_some())
+        };
+        let was_spared =
+            |id| !is_erased(id) && all.graph.namespaces.iter().any(|id| is_erased(*id));
         let mut unnamed =
-            known.values().filter(|one| named.iter().all(|(at, _)| !one.contains(at)));
-        unnamed.any(|one| known.values().any(|other| one.is_disjoint(other)))
+            known.iter().filter(|(_, one)| named.iter().all(|(at, _)| !one.contains(at)));
+        unnamed
+            .any(|(id, one)| was_spared(*id) || known.values().any(|other| one.is_disjoint(other)))
     })
 }
