@@ -103,7 +103,12 @@ async fn erasure_removes_the_events_of_a_zero_padded_account() {
     let preview = family.cli(&format!("erase {EMAIL} --linked --dry-run")).await;
     let plain = "--email bob@example.com";
     family.cli(&format!("opt-out {plain} --id account:99 --purpose analytics")).await;
-    assert_eq!(preview, family.cli(&format!("erase {plain} --linked --dry-run")).await);
+    let expected = family.cli(&format!("erase {plain} --linked --dry-run")).await;
+    for (line, expected) in preview.lines().zip(expected.lines()) {
+        // The deadline depends on the time of the call.
+        assert_eq!(line.split(", by ").next(), expected.split(", by ").next());
+    }
+    assert_eq!(preview.lines().count(), expected.lines().count());
 
     family.choose("opt-in --evidence form", "77").await;
     family.cli("erase --id account:0077 --yes").await;
