@@ -80,7 +80,8 @@ pub async fn backup_export(fixture: &Fixture) {
     let (checkpoint, _) = Checkpoint::verify(&signed, &known).unwrap();
     assert!(checkpoint.size == last && last >= head.revision);
 
-    let request = ExportEvidenceKeysRequest { from_revision: 1, to_revision: last, recorded_at: 0 };
+    let request =
+        ExportEvidenceKeysRequest { from_revision: 1, to_revision: last, ..Default::default() };
     let page = client.export_evidence_keys(request).await.unwrap();
     let page = page.into_inner();
     assert_eq!((page.to_revision, page.unavailable), (last, 0));
