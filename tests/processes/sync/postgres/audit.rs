@@ -5,7 +5,7 @@ use test_support::assert_contains;
 use super::{Shop, visible};
 
 /// A change, the error that it causes, and the statements that undo it with the setup script.
-const FAULTS: [(&str, &str, &str); 12] = [
+const FAULTS: [(&str, &str, &str); 13] = [
     (
         "DROP POLICY \"refrain:people\" ON customers",
         "missing, disabled or changed on public.customers",
@@ -54,6 +54,11 @@ const FAULTS: [(&str, &str, &str); 12] = [
         "ALTER TABLE customers NO INHERIT base",
     ),
     (
+        "CREATE TABLE orders (id bigint REFERENCES customers); GRANT SELECT ON orders TO analyst",
+        "public.orders, whose rows reference hidden ones",
+        "DROP TABLE orders",
+    ),
+    (
         "GRANT pg_read_all_data TO app",
         "app can access the decisions",
         "REVOKE pg_read_all_data FROM app",
@@ -92,10 +97,10 @@ async fn audit_accepts_exempt_objects_and_lists_warnings() {
         CREATE MATERIALIZED VIEW totals AS SELECT count(*) FROM customers;
         ALTER MATERIALIZED VIEW totals OWNER TO app;",
     );
-    shop.configure("exempt = ['public.leak', 'app']\npoll_column = 'email'");
+    shop.configure("exempt = ['public.leak', 'public.orders', 'app']\npoll_column = 'email'");
     assert_contains(&shop.once(2), &["the configuration has changed"]);
     shop.apply();
-    let warnings = ["unprotected_table", "restore_conflict", "unindexed_poll"];
+    let warnings = ["restore_conflict", "unindexed_poll"];
     assert_contains(&shop.once(0), &warnings);
 }
 
