@@ -92,8 +92,10 @@ class Window:
     def press(self, name):
         self.page.get_by_role("button", name=name, exact=True).first.click()
 
-    def look_up(self, person):
+    def look_up(self, person, namespace=None):
         self.open("/person")
+        if namespace:
+            self.page.get_by_role("combobox", name="Namespace").select_option(namespace)
         self.page.get_by_label("Email, phone number or account ID").fill(person)
         self.press("Look up")
         expect(self.page.get_by_role("heading", name=person)).to_be_visible()

@@ -167,7 +167,7 @@ def purposes(ida, ole):
     ida.page.get_by_role("link", name="Post", exact=True).click()
     ole.open("/purposes?name=marketing.post")
     ole.page.get_by_label("Public description").fill("Letters")
-    for version, expected in (("", "version cannot be removed"), ("2026-09", "invalidates every earlier consent")):
+    for version, expected in (("", "version cannot be removed"), ("2026-09", "invalidates every consent")):
         ida.page.get_by_label("Consent text version").fill(version)
         ida.press("Save")
         ida.expect_text(expected)

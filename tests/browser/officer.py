@@ -249,7 +249,7 @@ def changed_address(ida):
     for namespace in ("default", "outlet"):
         call("PATCH", f"/v1/{namespace}/preferences", request)
     call("PATCH", "/v1/outlet/preferences", {**request, "identifiers": email(ADA)})
-    ida.look_up(ADA)
+    ida.look_up(ADA, "default")
     ida.page.get_by_text("Add or replace an address").click()
     ida.page.get_by_label("New address").fill(new)
     ida.press("Preview change")

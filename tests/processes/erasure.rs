@@ -141,7 +141,7 @@ async fn start_with_wrong_sealing_key_after_erasure_keeps_evidence() {
     node.restart().await;
     let has_warned = || async { node.log().contains("sealing key has changed").then_some(()) };
     eventually("the node reports the wrong key", has_warned).await;
-    assert_contains(&expect(&node.run(&["doctor"]), 0), &["sealing key"]);
+    assert_contains(&expect(&node.run(&["doctor"]), 2), &["sealing key"]);
     assert_eq!(secrets(&cluster), before);
 }
 

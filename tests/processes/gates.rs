@@ -36,6 +36,7 @@ fn check_locally(gate: &Gate, name: &str) -> Answer {
 async fn gate_applies_restrictions_before_write_is_acknowledged() {
     let (gated, node) = start().await;
     run(&node, "namespace add company", 0);
+    run(&node, "opt-in --email zoe@example.com --purpose profiling --evidence form", 0);
     run(&node, "opt-out --namespace company --email eve@example.com --all", 0);
     let client = gated.client().service("mailer").build().unwrap();
     let part = GateOptions {

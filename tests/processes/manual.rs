@@ -71,9 +71,9 @@ fn readme_cluster_denies_over_grpc() {
 
 #[test]
 fn readme_backup_restores_a_deleted_directory() {
-    let example = shell_blocks("../README.md")[2].trim_end().to_owned();
-    let script = format!("{DEFAULT_ADDRESSES}{example} || test $? = 3");
-    assert_contains_in_order(&run_script(&script, &[]), &["restored", "DENY"]);
+    let example = shell_blocks("../README.md")[2].replace("# DENY", "|| test $? = 3");
+    let script = DEFAULT_ADDRESSES.to_owned() + &example;
+    assert_contains_in_order(&run_script(&script, &[]), &["restored", "signup form", "DENY"]);
 }
 
 #[test]

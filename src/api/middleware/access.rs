@@ -59,6 +59,8 @@ const OPEN_PREFIXES: [&str; 7] = [
     "/grpc.reflection.v1alpha.ServerReflection/",
 ];
 
+const PROXY_PREFIXES: [&str; 2] = ["/authorize/", "/envoy.service.auth.v3.Authorization/"];
+
 fn is_open_path(path: &str) -> bool {
     OPEN_PATHS.contains(&path) || OPEN_PREFIXES.iter().any(|prefix| path.starts_with(prefix))
 }
@@ -195,8 +197,10 @@ impl AccessControl {
         }
         let authorization = request.headers().get_all(header::AUTHORIZATION);
         let bearer = Bearer::from_values(authorization.iter().map(HeaderValue::as_bytes));
-        let presented =
+        let mut presented =
             credentials(request.version(), request.headers(), request.extensions(), bearer);
+        // Proxies run as users of their own, and get only the checks of rules that name `local`.
+        presented.is_other_user &= !PROXY_PREFIXES.iter().any(|prefix| path.starts_with(prefix));
         let caller = self.principals.authenticate(&presented, self.insecure)?;
         if let Some(rate_limiter) = self
             .principals
