@@ -270,7 +270,7 @@ def changed_address(ida):
     ida.press("View in outlet")
     ida.expect_text("Opted out of 1 purpose")
     assert "lovelace" not in ida.page.url
-    ida.look_up(ADA)
+    ida.look_up(ADA, "default")
     expect(ida.timeline("newsletter used")).to_contain_text(f"For {ADA}")
 
 
