@@ -187,7 +187,10 @@ async fn public_listener_serves_only_public_pages() {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let public = port.to_string();
     let key = token_key(dir.path());
-    let node = Node::start(&dir.path().join("node"), &key, &["--public-listen", &public]).await;
+    let pages = dir.path().join("pages.toml");
+    std::fs::write(&pages, "gpc_json = true").unwrap();
+    let flags = ["--public-listen", &public, "--pages", pages.to_str().unwrap()];
+    let node = Node::start(&dir.path().join("node"), &key, &flags).await;
     node.until_ready().await;
     for (path, expected) in [
         ("/.well-known/gpc.json", 200),
