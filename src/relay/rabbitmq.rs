@@ -260,7 +260,7 @@ async fn open_publisher(uri: &AMQPUri) -> Result<(Connection, Channel)> {
 fn properties(outgoing: &Outgoing<'_, Delivery>) -> BasicProperties {
     let original = &outgoing.message.properties;
     let mut headers: BTreeMap<_, _> =
-        original.headers().as_ref().map(|table| table.inner().clone()).unwrap_or_default();
+        original.headers().as_ref().map_or_default(|table| table.inner().clone());
     // Remove `CC` and `BCC`, or the broker would copy messages, including dead-lettered ones, to
     // the listed queues. Also remove the delivery count, which applies only to the source queue.
     headers.retain(|name, _| {

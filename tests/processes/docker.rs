@@ -244,12 +244,12 @@ async fn compose_forms_no_cluster_after_lost_volume_or_with_one_key() {
     cluster.until_healthy(1).await;
     assert_eq!(check(&cluster.address(1), ada).await.unwrap(), Decision::Deny);
     assert_init_fails("already belongs to cluster");
-    assert!(cluster.status(0).await.unwrap().cluster_id.is_empty());
+    assert_eq!(cluster.status(0).await.unwrap().cluster_id, "");
 
     run_ok(&mut cluster.compose(&["down", "--volumes", "--timeout", "3"]));
     run_ok(&mut cluster.compose(&["up", "--detach"]));
     assert_init_fails("peer");
-    assert!(cluster.status(0).await.unwrap().cluster_id.is_empty());
+    assert_eq!(cluster.status(0).await.unwrap().cluster_id, "");
 }
 
 /// Starts a cluster as the deployment guide describes, then replaces a node as the operations guide

@@ -107,7 +107,7 @@ async fn erasure_reaches_all_nodes_and_keeps_proofs_valid() {
     let last = events.last().unwrap();
     assert_eq!(last["kind"], "EVIDENCE_ERASED", "{export}");
     assert_eq!(last["erased_evidence"]["revisions"][0].to_string(), revision);
-    assert!(!events[0]["evidence_sha256"].as_str().unwrap().is_empty());
+    assert_ne!(events[0]["evidence_sha256"].as_str().unwrap(), "");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

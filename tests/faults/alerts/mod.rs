@@ -55,7 +55,7 @@ impl BackgroundLoad {
         let targets = Arc::new(Mutex::new(Vec::<String>::new()));
         let shared_targets = Arc::clone(&targets);
         let work = tokio::spawn(async move {
-            for person in 0_u64.. {
+            for person in 0..u64::MAX {
                 let nodes = shared_targets.lock().await.clone();
                 for node in nodes {
                     let address = format!("person{person}@example.com");

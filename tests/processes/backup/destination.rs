@@ -47,7 +47,7 @@ async fn next_backup_repairs_missing_and_damaged_objects() {
     drill.back_up(0, "backup");
     drill.restore("backup", "restored", &[], 0);
     let restored = drill.serve("restored").await;
-    assert!(not_denied(&restored, &opted_out).await.is_empty());
+    assert_eq!(not_denied(&restored, &opted_out).await, [""; 0]);
     assert!(is_readable(&restored, "ada", ada));
 }
 

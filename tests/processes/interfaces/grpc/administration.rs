@@ -41,7 +41,7 @@ pub async fn registry(fixture: &Fixture) {
     let country = far.get_phone_country(GetPhoneCountryRequest { namespace }).await;
     assert_eq!(country.unwrap().get_ref().phone_country, all.settings[1].phone_country);
     let unshared = far.count_unshared_links(CountUnsharedLinksRequest {}).await;
-    assert!(unshared.unwrap().get_ref().children.is_empty());
+    assert_eq!(unshared.unwrap().get_ref().children.len(), 0);
 
     let post = new_purpose("marketing.post", true);
     let put = purpose_request(post.clone());
@@ -115,7 +115,7 @@ pub async fn two_person_approval(fixture: &Fixture) {
         WithdrawChangeRequest { change_id: ids[1].clone(), ..WithdrawChangeRequest::default() };
     bob.withdraw_change(withdraw).await.unwrap();
     let left = ada.list_pending_changes(ListPendingChangesRequest {});
-    assert!(left.await.unwrap().into_inner().changes.is_empty());
+    assert_eq!(left.await.unwrap().into_inner().changes, []);
     let all = ada.list_purposes(ListPurposesRequest {}).await.unwrap();
     let all = all.into_inner().purposes;
     assert!(all.iter().all(|purpose| purpose.schema_floor == 0), "{all:?}");
