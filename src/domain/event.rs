@@ -142,6 +142,8 @@ pub struct Event {
     pub basis: Option<Basis>,
     pub service: ServiceName,
     pub expressed_at: Option<Millis>,
+    /// Whether the event's opt-outs count from `expressed_at` instead of `received_at`.
+    pub is_backdated: bool,
     pub follows: Option<EventId>,
     pub region: Option<Region>,
     pub valid_until: Option<Millis>,
@@ -183,6 +185,7 @@ impl Event {
             basis: None,
             service: ServiceName::none(),
             expressed_at: None,
+            is_backdated: false,
             follows: None,
             region: None,
             valid_until: None,
@@ -227,11 +230,12 @@ impl Event {
 
     /// Returns the time at which the person expressed `change`.
     ///
-    /// An opt-out normally uses the time at which the cluster received it. It uses `expressed_at`
-    /// in only three cases: the opt-out was imported, was propagated from another opt-out, or came
-    /// from a GPC signal. For a GPC signal, `expressed_at` is the time of the first signal.
+    /// An opt-out uses `expressed_at` if it is backdated, was imported, was propagated from another
+    /// opt-out, or came from a GPC signal. Otherwise, it uses the time at which the cluster
+    /// received it. For a GPC signal, `expressed_at` is the time of the first signal.
     pub fn stated_at(&self, change: Change) -> Millis {
         let can_backdate = change == Change::OptIn
+            || self.is_backdated
             || matches!(self.signal, Signal::Import | Signal::Gpc)
             || self.follows.is_some();
         let expressed_at = self.expressed_at.filter(|_| can_backdate);

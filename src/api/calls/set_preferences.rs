@@ -172,6 +172,7 @@ impl Api {
             min_revision: request.min_revision,
             if_last_revision: request.if_last_revision,
             expressed_at,
+            arrived_at: None,
             evidence,
             service: service.clone(),
             region: convert::region(&request.region)?,

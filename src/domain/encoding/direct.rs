@@ -47,7 +47,7 @@ impl Event {
 /// Decodes a `Leaf`. Returns `None` if it is invalid or has a detail, which is rare.
 fn read_leaf(bytes: &[u8]) -> Option<Event> {
     let (mut tokens, mut purposes, mut decisions) = (Vec::new(), Vec::new(), Vec::new());
-    let fields = Fields::<35>::read(bytes, |number, value| {
+    let fields = Fields::<39>::read(bytes, |number, value| {
         match number {
             5 => {
                 let token = Fields::<3>::of(value)?;
@@ -62,7 +62,7 @@ fn read_leaf(bytes: &[u8]) -> Option<Event> {
                 decisions.push((decided.delimited(1).name()?, decided.varint(2).variant()?));
             }
             // The fields of the `detail` oneof, and any later field.
-            11..=19 | 30 | 35.. => return None,
+            11..=19 | 30 | 35..=37 | 39.. => return None,
             _ => {}
         }
         Some(())
@@ -94,6 +94,7 @@ fn read_leaf(bytes: &[u8]) -> Option<Event> {
         basis: fields.optional(22, |basis| decode::<leaf::Basis, _>(basis.bytes()?).ok())?,
         service: fields.delimited(23).name()?,
         expressed_at: fields.optional(24, Value::number)?.map(Millis),
+        is_backdated: fields.varint(38).number::<u64>()? != 0,
         follows: fields.unless_empty(25, event_id)?,
         region: fields.unless_empty(26, read_region)?,
         valid_until: fields.optional(27, Value::number)?.map(Millis),
@@ -126,6 +127,7 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
         basis,
         service,
         expressed_at,
+        is_backdated,
         follows,
         region,
         valid_until,
@@ -186,6 +188,7 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
     }
     leaf.optional(33, channel.map(|channel| channel as u64));
     leaf.optional(34, derivation.map(|derivation| derivation as u64));
+    leaf.number(38, *is_backdated);
 }
 
 fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {

@@ -59,7 +59,7 @@ messages! {
     Event = Leaf {
         id, revision, kind, namespace, tokens, purposes, signal, principal, evidence_sha256, detail,
         change_id, proposed_by, basis, service, follows, region, consent_text, decisions,
-        from_parent, list, channel, derivation;
+        from_parent, list, channel, derivation, is_backdated;
         received_at = received_at_ms, expressed_at = expressed_at_ms, valid_until = valid_until_ms
     }
     EventToken = leaf::Token { subject, previous }

@@ -54,6 +54,7 @@ impl Stored<persisted::SetPreference> for SetPreference {
             list: self.list.store(),
             opaque_key: self.opaque_key.store(),
             channel: self.channel.store(),
+            arrived_at_ms: self.arrived_at.store(),
         }
     }
 
@@ -87,6 +88,7 @@ impl Stored<persisted::SetPreference> for SetPreference {
             if_last_revision: stored.if_last_revision,
             service: Stored::load(&stored.service)?,
             expressed_at: Stored::load(&stored.expressed_at_ms)?,
+            arrived_at: Stored::load(&stored.arrived_at_ms)?,
             region: Stored::load(&stored.region)?,
             valid_for_days: stored.valid_for_days,
             consent_text: stored.consent_text.clone(),

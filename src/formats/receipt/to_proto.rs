@@ -47,6 +47,7 @@ pub fn event(event: Event) -> v1::Event {
         proposed_by: text(event.proposed_by.as_ref()),
         service: event.service.to_string(),
         expressed_at: event.expressed_at.map(timestamp),
+        is_backdated: event.is_backdated,
         follows: event_id(event.follows),
         region: text(event.region.as_ref()),
         valid_until: event.valid_until.map(timestamp),

@@ -61,6 +61,7 @@ impl Api {
             min_revision: request.min_revision,
             if_last_revision: request.if_last_revision,
             expressed_at,
+            arrived_at: None,
             evidence: Some(self.encrypt_evidence(evidence, deadline).await?),
             service: ServiceName::parse(&request.service)?,
             region: convert::region(&request.region)?,

@@ -205,6 +205,7 @@ fn events() -> impl Strategy<Value = Event> {
                 valid_until,
                 consent_text,
                 decisions,
+                is_backdated: revision % 5 == 1,
                 from_parent: revision % 2 == 1,
                 derivation: Derivation::try_from(i32::from(revision.to_le_bytes()[1] % 8)).ok(),
                 channel: Channel::try_from(i32::from(revision.to_le_bytes()[0] % 16)).ok(),

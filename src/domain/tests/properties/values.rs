@@ -201,6 +201,7 @@ pub(super) fn set_preferences() -> impl Strategy<Value = SetPreference> {
                     min_revision,
                     if_last_revision,
                     expressed_at,
+                    arrived_at: if_last_revision.map(Millis),
                     evidence,
                     service,
                     region,
