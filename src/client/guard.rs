@@ -226,6 +226,7 @@ fn ignores_cookie(reason: Reason) -> bool {
         | Reason::DefaultAllow
         | Reason::Overridden
         | Reason::Unconfirmed
+        | Reason::Bounced
         | Reason::ConsentEnded => false,
     }
 }

@@ -71,6 +71,8 @@ pub enum Derivation {
     Unmarked = 8,
     InheritedPart = 9,
     KeptPart = 10,
+    Lifted = 11,
+    Undone = 12,
 }
 
 impl From<Mark> for Derivation {

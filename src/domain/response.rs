@@ -53,5 +53,6 @@ pub fn reason(reason: Reason) -> v1::Reason {
         Reason::Overridden => v1::Reason::Overridden,
         Reason::Unconfirmed => v1::Reason::Unconfirmed,
         Reason::ConsentEnded => v1::Reason::ConsentEnded,
+        Reason::Bounced => v1::Reason::Bounced,
     }
 }

@@ -316,6 +316,7 @@ fn depends_on_preferences(reason: Reason) -> bool {
         | Reason::DefaultAllow
         | Reason::Overridden
         | Reason::Unconfirmed
+        | Reason::Bounced
         | Reason::ConsentEnded => true,
     }
 }

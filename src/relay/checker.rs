@@ -171,7 +171,7 @@ impl MessageChecker {
 /// Returns whether the denial of one identifier settles a message that is otherwise unreadable.
 fn outranks_unreadable(reason: Reason) -> bool {
     match reason {
-        Reason::OptedOut => true,
+        Reason::OptedOut | Reason::Bounced => true,
         Reason::Unspecified
         | Reason::DefaultDeny
         | Reason::OptedIn

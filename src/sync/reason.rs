@@ -13,6 +13,7 @@ pub fn is_opt_out(reason: Reason) -> bool {
         | Reason::Essential
         | Reason::Overridden
         | Reason::Unconfirmed
+        | Reason::Bounced
         | Reason::ConsentEnded => false,
     }
 }
@@ -28,6 +29,18 @@ pub fn is_essential(reason: Reason) -> bool {
         | Reason::DefaultAllow
         | Reason::Overridden
         | Reason::Unconfirmed
+        | Reason::Bounced
         | Reason::ConsentEnded => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bounce_is_not_an_opt_out() {
+        assert!(is_opt_out(Reason::OptedOut));
+        assert!(!is_opt_out(Reason::Bounced));
     }
 }

@@ -96,6 +96,7 @@ fn is_opt_out(reason: Reason) -> bool {
         | Reason::Essential
         | Reason::Overridden
         | Reason::Unconfirmed
+        | Reason::Bounced
         | Reason::ConsentEnded => false,
     }
 }

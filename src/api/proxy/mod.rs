@@ -93,6 +93,7 @@ impl ProxyDenial {
             | Reason::Essential
             | Reason::Overridden
             | Reason::Unconfirmed
+            | Reason::Bounced
             | Reason::ConsentEnded => true,
         })
     }
@@ -253,6 +254,7 @@ fn ignores_browser(reason: Reason) -> bool {
         | Reason::DefaultAllow
         | Reason::Overridden
         | Reason::Unconfirmed
+        | Reason::Bounced
         | Reason::ConsentEnded => false,
     }
 }

@@ -149,7 +149,7 @@ impl Comparison {
         let (agreeing, differing): (Vec<_>, Vec<_>) = row.iter().partition(|one| match status {
             Status::Subscribed => one.is_allowed,
             Status::OptedOut => is_recorded(one),
-            Status::Bounced => one.reason == Reason::OptedOut,
+            Status::Bounced => matches!(one.reason, Reason::OptedOut | Reason::Bounced),
         });
         // A rollback selects the rows by this reason.
         let Some(first) =

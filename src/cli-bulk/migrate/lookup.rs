@@ -36,6 +36,7 @@ impl Checked {
             | Reason::OptedIn
             | Reason::DefaultAllow
             | Reason::Essential
+            | Reason::Bounced
             | Reason::Unconfirmed => false,
         }
     }

@@ -28,6 +28,7 @@ pub fn describe_reason(reason: Reason) -> &'static str {
     match reason {
         Reason::Unspecified => "no reason given",
         Reason::OptedOut => "the person opted out",
+        Reason::Bounced => "a message to the address bounced",
         Reason::DefaultDeny => "no preference is recorded, and the purpose is denied by default",
         Reason::OptedIn => "the person opted in",
         Reason::DefaultAllow => "no preference is recorded, and the purpose is allowed by default",
@@ -102,6 +103,8 @@ pub fn event_label(event: &Event) -> &'static str {
         _ if is(Derivation::Placeholder) => "Identifiers marked as placeholders",
         _ if is(Derivation::Shared) => "Identifiers marked as shared",
         _ if is(Derivation::Unmarked) => "Identifiers marked as personal",
+        _ if is(Derivation::Lifted) => "Allowed by a choice under a linked identifier:",
+        _ if is(Derivation::Undone) => "Import undone: identifiers unlinked",
         (EventKind::Released, _) if event.bounce => "Bounce removed for",
         _ if is(Derivation::Redated) => "Import undone: opt-out date changed for",
         _ if event.bounce => "Bounced; address blocked for",

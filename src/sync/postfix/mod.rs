@@ -36,6 +36,7 @@ use crate::{
 /// Continues with Postfix's other restrictions. `OK` would skip them.
 const PASS: &str = "DUNNO";
 const OPTED_OUT: &str = "REJECT 5.7.1 The recipient has opted out of this kind of mail";
+const BOUNCED: &str = "REJECT 5.1.1 Earlier mail to the recipient has bounced";
 const NO_CONSENT: &str = "REJECT 5.7.1 The recipient has not consented to this kind of mail";
 const INVALID: &str = "REJECT 5.1.3 The recipient's opt-outs cannot be checked: invalid address";
 const NO_DECISION: &str = "DEFER_IF_PERMIT 4.7.1 The recipient's opt-outs cannot be checked now";
@@ -212,6 +213,7 @@ impl<'a> PolicyService<'a> {
                 PASS
             }
             Err(Cause::Decided(denial)) if is_opt_out(denial.reason()) => OPTED_OUT,
+            Err(Cause::Decided(denial)) if denial.reason() == Reason::Bounced => BOUNCED,
             Err(Cause::Decided(_)) => NO_CONSENT,
             Err(Cause::Unanswered(error)) if error.reason() == "IDENTIFIER_INVALID" => INVALID,
             Err(Cause::Unanswered(error)) => {

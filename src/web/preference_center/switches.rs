@@ -63,6 +63,7 @@ fn is_denied_by_default(reason: Reason) -> bool {
         | Reason::Essential
         | Reason::Overridden
         | Reason::Unconfirmed
+        | Reason::Bounced
         | Reason::ConsentEnded => false,
     }
 }
@@ -78,6 +79,7 @@ fn is_own_consent(reason: Reason) -> bool {
         | Reason::Essential
         | Reason::Overridden
         | Reason::Unconfirmed
+        | Reason::Bounced
         | Reason::ConsentEnded => false,
     }
 }

@@ -281,7 +281,7 @@ impl PartialReplica {
             }
         }
         let may_be_overridden = match verdict.reason {
-            Reason::OptedOut | Reason::ConsentEnded => self.overrides,
+            Reason::OptedOut | Reason::Bounced | Reason::ConsentEnded => self.overrides,
             Reason::DefaultDeny
             | Reason::OptedIn
             | Reason::DefaultAllow

@@ -26,6 +26,7 @@ fn reason_index(reason: Reason) -> usize {
         Reason::Overridden => 5,
         Reason::Unconfirmed => 6,
         Reason::ConsentEnded => 7,
+        Reason::Bounced => 8,
     }
 }
 
@@ -39,6 +40,7 @@ fn set_up_scenario(reason: Reason, harness: &mut StateHarness) -> (Decision, &'s
             harness.opt_out(&[1], &["sale"]).unwrap();
             (Decision::Deny, "sale")
         }
+        Reason::Bounced => unreachable!("no rule reports a bounce yet"),
         Reason::DefaultDeny => (Decision::Deny, "ai_training"),
         // Opt-ins require evidence, which is tested in `requests.rs`.
         Reason::OptedIn => {

@@ -27,7 +27,7 @@ impl ChoiceKind {
     /// Returns the kind of choice that led to a decision, or `None` if no choice is in effect.
     pub fn of(decision: &PurposeDecision) -> Option<Self> {
         match decision.reason() {
-            Reason::OptedOut => Some(Self::OptOut),
+            Reason::OptedOut | Reason::Bounced => Some(Self::OptOut),
             Reason::OptedIn => Some(Self::OptIn),
             Reason::ConsentEnded => Some(Self::ConsentEnded),
             Reason::Unspecified

@@ -128,6 +128,7 @@ fn account(preferences: &Preferences, registry: &Registry) -> Value {
             | Reason::Essential
             | Reason::Overridden
             | Reason::Unconfirmed
+            | Reason::Bounced
             | Reason::ConsentEnded => {}
         }
     }

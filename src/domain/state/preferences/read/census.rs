@@ -59,6 +59,7 @@ impl PeopleCounts {
                 Reason::OptedOut => 0,
                 Reason::OptedIn => 1,
                 Reason::ConsentEnded
+                | Reason::Bounced
                 | Reason::Unconfirmed
                 | Reason::Overridden
                 | Reason::DefaultDeny

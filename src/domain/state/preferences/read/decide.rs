@@ -36,6 +36,8 @@ pub enum Reason {
     Unconfirmed,
     /// DENY: the consent has expired, or the consent text has changed.
     ConsentEnded,
+    /// DENY: a message to the address bounced, and nothing else denies the purpose.
+    Bounced,
 }
 
 /// The result of a check.

@@ -60,6 +60,7 @@ impl State {
             let verdict = self.merged_verdict(&query, &subject, self.purpose(purpose).ok()?, false);
             match verdict.reason {
                 Reason::OptedOut
+                | Reason::Bounced
                 | Reason::ConsentEnded
                 | Reason::Unconfirmed
                 | Reason::Overridden => effect.denies.push(purpose.clone()),

@@ -161,6 +161,7 @@ fn verdict_bytes(verdict: &Verdict) -> Vec<u8> {
         Reason::Overridden => 6,
         Reason::Unconfirmed => 7,
         Reason::ConsentEnded => 8,
+        Reason::Bounced => 9,
     };
     let id = |id: Option<EventId>| id.map_or([0; 16], |id| id.0.into_bytes());
     let parts: [&[u8]; 7] = [

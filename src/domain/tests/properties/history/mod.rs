@@ -79,9 +79,11 @@ fn after_each_history(mut verify: impl FnMut(&Cluster, &Query) -> Result<(), Str
 
 fn decision(reason: Reason) -> Decision {
     match reason {
-        Reason::OptedOut | Reason::ConsentEnded | Reason::Unconfirmed | Reason::DefaultDeny => {
-            Decision::Deny
-        }
+        Reason::OptedOut
+        | Reason::Bounced
+        | Reason::ConsentEnded
+        | Reason::Unconfirmed
+        | Reason::DefaultDeny => Decision::Deny,
         Reason::OptedIn | Reason::DefaultAllow | Reason::Overridden | Reason::Essential => {
             Decision::Allow
         }
