@@ -14,6 +14,8 @@ mod write;
 
 pub use erasure::erased::{Erased, ErasedSubjects, Erasures, RemovalProgress};
 pub use erasure::scope::ErasureScope;
+pub use legacy::copies::explain::{Audience, Explainer, Visibility};
+pub use legacy::copies::merge::MergedSubject;
 #[cfg(test)]
 pub use lists::row_plan::IGNORE_ROW_PLANS;
 pub use lists::rows::ListRow;
@@ -23,8 +25,6 @@ pub use read::census::PeopleCounts;
 pub use read::check::{CheckPlan, OptOutOrigin};
 pub use read::decide::{DecisionQuery, Reason, Verdict};
 pub use read::effect::PreferenceEffect;
-pub use read::explain::{Audience, Explainer, Visibility};
-pub use read::merge::MergedSubject;
 pub use read::periods::{AuditedSubject, Period, PeriodKind, PeriodQuery};
 pub use read::query::{Preferences, StoredPreference};
 pub use store::record::{Key, Statement};

@@ -1,7 +1,8 @@
 //! Applies a preference change, and copies its opt-outs to the linked identifiers.
 
+use super::copies::joins::Join;
 use crate::state::preferences::store::record::Statement;
-use crate::state::preferences::write::{change::SubjectChange, side_effects::Join};
+use crate::state::preferences::write::change::SubjectChange;
 use crate::state::{State, apply::Apply};
 use crate::{CommandOutcome, Feature, Namespace, Recorded, Rejection, Reply, SubjectToken};
 

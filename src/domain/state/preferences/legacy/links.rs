@@ -2,8 +2,8 @@
 
 use hashbrown::HashSet;
 
+use super::copies::linking::TOO_MANY_IDENTIFIERS;
 use crate::state::preferences::people::links::{Identifier, Person};
-use crate::state::preferences::people::person::TOO_MANY_IDENTIFIERS;
 use crate::state::preferences::store::{link_row::Link, record::Key, records::Records};
 use crate::state::preferences::write::change::SubjectChange;
 use crate::state::{

@@ -8,6 +8,7 @@
 mod accounts;
 mod change;
 mod commands;
+pub mod copies;
 mod erasure;
 mod fold;
 pub mod links;

@@ -1,7 +1,9 @@
 //! Removes list entries, for one person or because their import was undone.
 
 use super::entry_rows::entry_time;
-use crate::state::preferences::people::{derived::Derived, graph::Graph, sources::Source};
+use crate::state::preferences::legacy::copies::derived::Derived;
+use crate::state::preferences::legacy::copies::sources::Source;
+use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Key, Selector, Statement, StatementKind};
 use crate::state::{
     State,

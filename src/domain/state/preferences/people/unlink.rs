@@ -2,10 +2,10 @@
 
 use super::graph::Graph;
 use super::links::{Identifier, Person};
-use super::old_copies::LegacyCopy;
 use super::person::Subject;
-use super::sources::Inheritance;
 use crate::state::preferences::Key;
+use crate::state::preferences::legacy::copies::old_copies::LegacyCopy;
+use crate::state::preferences::legacy::copies::sources::Inheritance;
 use crate::state::preferences::lists::link_rows::LinkRows;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
@@ -150,7 +150,7 @@ impl Apply<'_> {
     }
 
     /// Removes the links of members in a namespace and its children.
-    pub(super) fn unlink_members(
+    pub(crate) fn unlink_members(
         &mut self,
         graph: &Graph,
         within: NamespaceId,

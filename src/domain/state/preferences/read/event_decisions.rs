@@ -4,9 +4,9 @@
 use smallvec::SmallVec;
 
 use super::decide::DecisionQuery;
-use super::merge::MergedSubject;
 use crate::state::State;
 use crate::state::preferences::Statement;
+use crate::state::preferences::legacy::copies::merge::MergedSubject;
 use crate::{
     command::{Change, Decision},
     event::{Event, EventKind, EventToken},

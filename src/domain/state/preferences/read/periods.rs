@@ -6,11 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use super::merge::{MergedRecords, MergedSubject};
-use super::statements::{DatedStatement, DatedStatements, Holder, NO_EVENT};
+use super::statements::Holder;
+use crate::state::preferences::legacy::copies::timeline::Timeline;
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Key, Statement, StatementKind};
-use crate::state::preferences::store::records::{StatementSet, SubjectRecords};
 use crate::state::{State, registry::NamespaceId};
 use crate::{
     Event, EventId, Millis, Namespace, PurposeName, Rejection, Revision, SubjectToken, Token,
@@ -39,17 +37,17 @@ pub enum PeriodKind {
 /// A validated namespace and purpose, for which periods can be found.
 #[derive(Clone, Copy)]
 pub struct PeriodQuery<'a> {
-    state: &'a State,
-    namespace: NamespaceId,
-    purpose: PurposeId,
+    pub(crate) state: &'a State,
+    pub(crate) namespace: NamespaceId,
+    pub(crate) purpose: PurposeId,
 }
 
 /// A subject, and the identifiers from which it can inherit.
 pub struct AuditedSubject<'a> {
-    query: PeriodQuery<'a>,
-    tokens: &'a [SubjectToken],
-    graph: Graph,
-    holders: Vec<Holder>,
+    pub(crate) query: PeriodQuery<'a>,
+    pub(crate) tokens: &'a [SubjectToken],
+    pub(crate) graph: Graph,
+    pub(crate) holders: Vec<Holder>,
 }
 
 impl State {
@@ -77,12 +75,6 @@ impl<'a> PeriodQuery<'a> {
         let graph = Graph::new(state, self.namespace, tokens, &[]).with_devices(state);
         let holders = Holder::all(state, &graph);
         Ok(AuditedSubject { query: self, tokens, graph, holders })
-    }
-
-    /// Returns whether an opt-out would deny the purpose if there were no other statement.
-    fn is_denied_by(self, opt_out: &Statement) -> bool {
-        let alone = StatementSet::from_iter([opt_out.with_kind(StatementKind::Kept)]);
-        self.state.newest_denial(alone.records().to_view(), self.purpose).is_some()
     }
 }
 
@@ -129,116 +121,5 @@ impl AuditedSubject<'_> {
         keys.filter(|key| key.namespace() == namespace || Some(key.namespace()) == parent)
             .filter_map(|key| Some(state.erasures.get(&key)?.at))
             .max()
-    }
-}
-
-/// Every statement that has ever applied to the identifiers of a subject.
-struct Timeline<'a> {
-    subject: &'a AuditedSubject<'a>,
-    /// The opt-ins and the relevant opt-outs of each token in the query's namespace.
-    tokens: Vec<(Token, Vec<DatedStatement>)>,
-}
-
-impl<'a> Timeline<'a> {
-    fn new(subject: &'a AuditedSubject<'a>, history: &[Event]) -> Self {
-        let AuditedSubject { query, graph, holders, .. } = subject;
-        let PeriodQuery { state, namespace, .. } = *query;
-        let all = DatedStatements::new(state, holders, history);
-        let mut tokens = Vec::new();
-        let inheritances = graph.inheritances_from(state, &|member| all.opt_outs_of(member));
-        for person in inheritances.iter().filter(|person| person.namespace == namespace) {
-            for heir in &person.heirs {
-                let key = Key::new(namespace, heir.token);
-                let mut statements: Vec<_> =
-                    person.sources.iter().filter_map(|source| all.passed_to(key, source)).collect();
-                statements.retain(|one| query.is_denied_by(&one.record));
-                statements.extend(all.opt_ins_of(key));
-                tokens.push((heir.token, statements));
-            }
-        }
-        // A check also reads opt-outs that have no source, such as an erasure's.
-        for identifier in SubjectToken::identifiers(subject.tokens) {
-            let merged = state.merge_records(namespace, identifier);
-            let view = state.identifier_view(namespace, identifier, &merged, Millis(0));
-            let records = view.own.iter().chain(view.listed.iter());
-            let current = records.filter(|record| {
-                record.opts_in()
-                    || record.opts_out() && !record.is_bounce() && query.is_denied_by(record)
-            });
-            let key = Key::new(namespace, identifier[0].token);
-            let current = current.flat_map(|record| DatedStatement::current(state, key, record));
-            let current = current.map(|one| {
-                let event = history.iter().find(|event| event.id == one.record.event_id());
-                event.map_or(one, |event| one.confirmed_by(event)).layered()
-            });
-            tokens.push((key.token(), current.collect()));
-        }
-        Self { subject, tokens }
-    }
-
-    fn of(&self, identifier: &[SubjectToken]) -> impl Iterator<Item = &DatedStatement> {
-        let PeriodQuery { state, namespace, .. } = self.subject.query;
-        let parent = state.namespaces.parent(namespace);
-        identifier.iter().flat_map(move |one| {
-            let shared = parent.and_then(|id| one.in_parent(id.0)).map(|shared| shared.token);
-            let own = self.tokens.iter();
-            own.filter(move |(token, _)| *token == one.token || Some(*token) == shared)
-                .flat_map(|(_, statements)| statements)
-                .filter(|statement| statement.record.opts_out() || !one.role.only_denies())
-        })
-    }
-
-    fn records_at(&self, identifier: &[SubjectToken], at: Millis) -> MergedRecords {
-        let applying = self.of(identifier).filter(|statement| statement.applies_at(at));
-        let empty = MergedRecords::of(SubjectRecords::default().to_view());
-        empty.extended(applying.map(|statement| &statement.record))
-    }
-
-    /// Returns the event of an opt-out that denies a check at a time, ignoring overrides.
-    fn opt_out_at(&self, at: Millis) -> Option<EventId> {
-        let PeriodQuery { state, namespace, purpose } = self.subject.query;
-        let identifiers = SubjectToken::identifiers(self.subject.tokens);
-        let mut merged = identifiers.map(|tokens| (tokens, self.records_at(tokens, at)));
-        let subject = MergedSubject {
-            namespace,
-            first: merged.next(),
-            others: merged.collect(),
-            is_one_check: true,
-        };
-        let opt_out = |subject: &MergedSubject<'_>| {
-            subject.identifiers().find_map(|(_, merged)| {
-                let counts = |_, record: &Statement| record.opts_out();
-                let denial = state.newest_denial_among(merged.view(at), purpose, &counts)?;
-                Some(denial.record.event_id())
-            })
-        };
-        let found = opt_out(&subject)?;
-        let records = |tokens: &[SubjectToken]| self.records_at(tokens, at);
-        match state.extend_consent_from(&subject, purpose, at, &records) {
-            Some(extended) => opt_out(&extended),
-            None => Some(found),
-        }
-    }
-
-    fn opted_out_periods(&self) -> Vec<Period> {
-        let statements = self.tokens.iter().flat_map(|(_, statements)| statements);
-        let dates: BTreeSet<Millis> = statements.flat_map(DatedStatement::dates).collect();
-        let mut periods: Vec<Period> = Vec::new();
-        for at in dates {
-            let open = periods.last_mut().filter(|period| period.end.is_none());
-            match (open, self.opt_out_at(at)) {
-                (Some(period), None) => period.end = Some(at),
-                (None, Some(event)) => {
-                    let event = (event != NO_EVENT).then_some(event);
-                    periods.push(Period {
-                        kind: PeriodKind::OptedOut(event),
-                        start: at,
-                        end: None,
-                    });
-                }
-                (Some(_), Some(_)) | (None, None) => {}
-            }
-        }
-        periods
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use crate::state::State;
-use crate::state::preferences::people::{graph::Graph, sources::Source};
+use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{
     Companions, Key, Layer, Record, Statement, StatementKind,
 };
@@ -101,15 +101,6 @@ impl DatedStatement {
         Self { earliest_opt_out: if is_undated { Some(Millis(0)) } else { earliest }, ..self }
     }
 
-    /// Moves an opt-out to a layer in which it can be compared with an opt-in to its purpose.
-    pub fn layered(self) -> Self {
-        if self.record.opts_in() {
-            return self;
-        }
-        let kind = layered_kind(self.record.layer() != Layer::Inherited, self.record.is_part());
-        Self { record: self.record.with_kind(kind), ..self }
-    }
-
     /// Converts a record of today's state, and its last repeat.
     pub fn current(
         state: &State,
@@ -141,15 +132,6 @@ impl DatedStatement {
     }
 }
 
-fn layered_kind(is_own: bool, is_part: bool) -> StatementKind {
-    match (is_own, is_part) {
-        (true, true) => StatementKind::KeptPart,
-        (true, false) => StatementKind::Kept,
-        (false, true) => StatementKind::InheritedPart,
-        (false, false) => StatementKind::Inherited,
-    }
-}
-
 /// Exempts an opt-in from later changes of the consent text, whose dates are unknown.
 fn with_current_text(state: &State, opt_in: Statement) -> Statement {
     let registry = &state.registry;
@@ -164,11 +146,11 @@ fn with_current_text(state: &State, opt_in: Statement) -> Statement {
 #[derive(Default)]
 pub struct DatedStatements {
     /// Each statement, with its member and its list.
-    all: Vec<(usize, Option<ListName>, DatedStatement)>,
+    pub(crate) all: Vec<(usize, Option<ListName>, DatedStatement)>,
     /// The opt-outs that were inherited, with their own events.
-    copies: Vec<(Key, Statement)>,
+    pub(crate) copies: Vec<(Key, Statement)>,
     /// The opt-outs in `all` that were ever in effect, by member.
-    opt_outs: BTreeMap<usize, Vec<DatedStatement>>,
+    pub(crate) opt_outs: BTreeMap<usize, Vec<DatedStatement>>,
 }
 
 impl DatedStatements {
@@ -264,37 +246,6 @@ impl DatedStatements {
                 self.all.extend(found.into_iter().map(|one| (member, None, one)));
             }
         }
-    }
-
-    /// Returns a member's opt-outs, as the input of [`Graph::inheritances_from`].
-    pub fn opt_outs_of(&self, member: usize) -> Vec<(Key, Statement)> {
-        let opt_outs = self.opt_outs.get(&member).into_iter().flatten();
-        opt_outs.map(|one| (one.key, one.record)).collect()
-    }
-
-    pub fn opt_ins_of(&self, key: Key) -> impl Iterator<Item = DatedStatement> {
-        let all = self.all.iter().map(|(.., one)| *one);
-        all.filter(move |one| one.key == key && one.record.opts_in())
-    }
-
-    /// Returns an opt-out of [`Self::opt_outs_of`] as the token `heir` has or inherits it.
-    pub fn passed_to(&self, heir: Key, source: &Source) -> Option<DatedStatement> {
-        let (member, index) = source.origin?;
-        let stated = self.opt_outs.get(&member)?.get(index)?;
-        let (purpose, at) = (source.topic.purpose, stated.record.stated_at());
-        let is_own = stated.key == heir;
-        let kind = layered_kind(is_own, source.topic.is_part);
-        // A new address keeps a resubscription only if it inherited the opt-out after that, so the
-        // revision is the copy's. So is the event, because that of the source would reveal a link.
-        let copies = self.copies.iter().filter(|(key, _)| *key == heir).map(|(_, copy)| copy);
-        let copy = copies.filter(|copy| copy.purpose() == purpose && copy.stated_at() >= at);
-        let (id, revision) = match copy.min_by_key(|copy| copy.revision()) {
-            _ if is_own => (stated.record.event_id(), stated.record.revision()),
-            Some(copy) if copy.stated_at() == at => (copy.event_id(), copy.revision()),
-            copy => (NO_EVENT, copy.unwrap_or(&stated.record).revision()),
-        };
-        let record = Statement::new(purpose, kind, id, revision, at);
-        Some(DatedStatement { record, ..*stated })
     }
 }
 

@@ -1,143 +1,22 @@
 //! Detects redundant changes, which need no new event because existing records already express
 //! them.
 
-use std::cell::LazyCell;
-
 use super::change::SubjectChange;
 use crate::state::State;
-use crate::state::preferences::read::merge::RecordView;
 use crate::state::preferences::store::record::{Key, Selector, Statement, StatementKind};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::{
     feature::Feature,
     ids::Millis,
     limits,
-    names::Namespace,
     registry::{PurposeId, Registry},
     token::SubjectToken,
 };
 
 impl State {
-    /// Checks whether a change is redundant, and if so, returns the newest existing record that
-    /// matches the change. Returns `None` if the change would have an effect, or if any matching
-    /// record is at least a day old.
-    pub fn find_redundant(&self, change: &SubjectChange<'_>) -> Option<Statement> {
-        if change.is_direct_statement() && !self.all_linked_opted_out(change) {
-            return None;
-        }
-        self.find_repeated(change, &|opt_in| {
-            self.follows_opt_out(change, opt_in) || self.renews_consent(change, opt_in)
-        })
-    }
-
-    /// Like [`Self::find_redundant`], but considers only the identifiers that the change names. An
-    /// existing opt-in does not match if it `needs_later_time`.
-    pub fn find_repeated(
-        &self,
-        change: &SubjectChange<'_>,
-        needs_later_time: &dyn Fn(&Statement) -> bool,
-    ) -> Option<Statement> {
-        // An opt-out must also take effect in the child namespaces. If the request has no tokens
-        // for some child namespace, the opt-out cannot be copied to that child. A new event is then
-        // needed in this namespace, so the change is not redundant.
-        let has_tokens_for =
-            |children: &Namespace| change.children.iter().any(|(name, _)| name == children);
-        let mut children = self.namespaces.children(change.namespace_id);
-        if change.is_direct_statement()
-            && !change.denied.is_empty()
-            && !children.all(|(_, name)| has_tokens_for(name))
-        {
-            return None;
-        }
-        // A backdated opt-in, such as an old paper form, is redundant if newer opt-ins cover all of
-        // its purposes.
-        if let Some(newer) = self.superseding_consent(change) {
-            return Some(newer);
-        }
-        // A change that specifies an expiry, a consent text, a channel or a new region is not
-        // redundant, even if the preference itself stays the same.
-        let region_unchanged = |subject: &SubjectToken| {
-            let key = Key::new(change.namespace_id, subject.token);
-            change.region.is_none() || self.records.region(&key) == change.region
-        };
-        let has_new_details = change.valid_for_days > 0
-            || !change.consent_text.is_empty()
-            || change.channel.is_some()
-            || !change.tokens.iter().all(region_unchanged);
-        if change.is_direct_statement() && has_new_details {
-            return None;
-        }
-        let mut newest: Option<Statement> = None;
-        for subject in change.tokens {
-            let token = std::slice::from_ref(subject);
-            let merged = self.merge_records(change.namespace_id, token);
-            let at = self.log_time;
-            let view = self.identifier_view(change.namespace_id, token, &merged, at);
-            for (purpose, kind) in change.record_kinds() {
-                let record = if self.asks_to_resubscribe(change, subject, purpose) {
-                    let own = self.records.get(&Key::new(change.namespace_id, subject.token));
-                    *own.unconfirmed().find(|one| {
-                        one.purpose() == purpose
-                            && one.revision() == own.last_revision()
-                            && self.is_recent(one)
-                    })?
-                } else {
-                    *self.matching_record(view, purpose, kind, change.import_time())?
-                };
-                // Unlike the erasure's opt-out, the person's own one propagates.
-                let is_erasure =
-                    self.erasures.wrote(&Key::new(change.namespace_id, subject.token), &record);
-                if (kind == StatementKind::OptOut && is_erasure)
-                    || (kind == StatementKind::OptIn && needs_later_time(&record))
-                {
-                    return None;
-                }
-                if newest.is_none_or(|newest| newest.revision() < record.revision()) {
-                    newest = Some(record);
-                }
-            }
-        }
-        newest
-    }
-
-    /// Returns whether no identifier that inherits the change's opt-outs has opted in since they
-    /// were last recorded.
-    pub fn all_linked_opted_out(&self, change: &SubjectChange<'_>) -> bool {
-        let id = change.namespace_id;
-        let opt_ins = LazyCell::new(|| self.opt_ins_of_person(&change.subject()));
-        change.tokens.iter().all(|subject| {
-            change.denied.iter().all(|purpose| {
-                let own = self.records.get(&Key::new(id, subject.token)).at(*purpose);
-                own.is_some_and(|own| {
-                    own.opts_out()
-                        && !opt_ins
-                            .records()
-                            .consents(&self.registry, *purpose)
-                            .any(|opt_in| opt_in.revokes(own))
-                })
-            })
-        })
-    }
-
-    /// Returns whether anyone has opted out since an opt-in that the change repeats. That opt-out
-    /// could be inherited through a later link, so the repeat must be recorded with its own time.
-    fn follows_opt_out(&self, change: &SubjectChange<'_>, existing: &Statement) -> bool {
-        existing.stated_at() < change.stated_at(self.log_time)
-            && existing.stated_at() <= self.pending_repeats.last_opt_out
-    }
-
-    /// Returns whether a repeated opt-in must be recorded with its later time. A list can receive a
-    /// backdated opt-out afterward, which would otherwise revoke the opt-in.
-    pub fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Statement) -> bool {
-        let age = change.stated_at(self.log_time).0.saturating_sub(existing.stated_at().0);
-        self.supports(Feature::ConsentRenewal)
-            && age >= limits::CONSENT_RENEWAL_MS
-            && self.has_lists(change.namespace_id)
-    }
-
     /// Returns the newest existing record if the change is obsolete. A change is obsolete if it
     /// contains only opt-ins, and each of them has already been superseded by a newer opt-in.
-    fn superseding_consent(&self, change: &SubjectChange<'_>) -> Option<Statement> {
+    pub(crate) fn superseding_consent(&self, change: &SubjectChange<'_>) -> Option<Statement> {
         if !change.denied.is_empty() {
             return None;
         }
@@ -160,7 +39,7 @@ impl State {
         newest
     }
 
-    fn is_recent(&self, record: &Statement) -> bool {
+    pub(crate) fn is_recent(&self, record: &Statement) -> bool {
         let age = self.log_time.0.saturating_sub(record.received_at().0);
         // After a reset of log time, an event ID can be in the future.
         age < limits::REPEAT_WINDOW_MS
@@ -168,7 +47,7 @@ impl State {
     }
 
     /// Returns whether a change requests a double opt-in to a purpose that is denied for a token.
-    pub(super) fn asks_to_resubscribe(
+    pub(crate) fn asks_to_resubscribe(
         &self,
         change: &SubjectChange<'_>,
         subject: &SubjectToken,
@@ -181,51 +60,6 @@ impl State {
         let merged = self.merge_records(change.namespace_id, token);
         let view = self.identifier_view(change.namespace_id, token, &merged, self.log_time);
         self.denial_at(view, purpose, &|_| true).is_some()
-    }
-
-    fn matching_record<'a>(
-        &self,
-        view: RecordView<'a>,
-        purpose: PurposeId,
-        kind: StatementKind,
-        import_time: Option<Millis>,
-    ) -> Option<&'a Statement> {
-        let registry = &*self.registry;
-        let records = view.own;
-        if import_time.is_some() && !records.accepts(registry, purpose, kind, import_time) {
-            return records.at(purpose);
-        }
-        if kind == StatementKind::Unconfirmed {
-            return records.deciding_record(registry, purpose);
-        }
-        let is_recent = |record: &&Statement| self.is_recent(record);
-        if kind == StatementKind::SignalOptOut {
-            let signal = records.signal_at(purpose);
-            // Match only a signal that was received for this identifier. A signal that was
-            // propagated from a linked identifier does not make the new signal redundant.
-            return signal.filter(|record| {
-                (is_recent(record) && record.kind() == kind)
-                    || records.opted_in_after_signal(registry, purpose)
-            });
-        }
-        let own = records.at(purpose).filter(is_recent);
-        own.filter(|own| {
-            own.kind() == kind
-                || (own.kind(), kind) == (StatementKind::Separate, StatementKind::OptOut)
-        })
-        .filter(|own| match kind {
-            // A repeated opt-in is redundant only if the purpose is not currently denied, and
-            // neither the purpose's definition nor its consent text has changed since the
-            // previous opt-in.
-            StatementKind::OptIn => {
-                self.denial_at(view, purpose, &|_| true).is_none()
-                    && own.revision() > registry.last_consent_needed(purpose)
-                    && own.revision() > registry.consent_since(purpose)
-            }
-            // A repeated opt-out needs a new event if the person has opted in since the
-            // previous opt-out, for example to a descendant purpose.
-            _ => !records.consents(registry, purpose).any(|other| other.revokes(own)),
-        })
     }
 }
 
@@ -315,7 +149,7 @@ impl<'a> SubjectRecords<'a> {
     /// Returns whether the person opted in to the purpose, or to one of its descendants, after
     /// being opted out by a browser signal. If so, later browser signals are ignored, which keeps
     /// them from canceling the opt-in.
-    fn opted_in_after_signal(self, registry: &Registry, purpose: PurposeId) -> bool {
+    pub(crate) fn opted_in_after_signal(self, registry: &Registry, purpose: PurposeId) -> bool {
         self.signal_at(purpose).is_some_and(|signal| {
             let mut consents = self.consents(registry, purpose);
             consents.any(|own| own.revokes(signal))

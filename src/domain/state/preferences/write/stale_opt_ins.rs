@@ -7,7 +7,7 @@ use std::iter;
 
 use super::change::SubjectChange;
 use crate::state::State;
-use crate::state::preferences::read::merge::RecordView;
+use crate::state::preferences::legacy::copies::merge::RecordView;
 use crate::state::preferences::store::{record::Statement, records::SubjectRecords};
 use crate::{
     change::OverrideTerms,

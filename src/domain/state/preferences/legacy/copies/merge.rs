@@ -192,7 +192,7 @@ impl State {
 }
 
 impl MergedRecords {
-    pub(super) fn of(view: RecordView<'_>) -> Self {
+    pub(crate) fn of(view: RecordView<'_>) -> Self {
         let copy = |records: SubjectRecords<'_>| records.iter().copied().collect();
         Self {
             is_populated: true,
@@ -202,21 +202,21 @@ impl MergedRecords {
         }
     }
 
-    pub(super) fn without(mut self, is_omitted: impl Fn(&Statement) -> bool) -> Self {
+    pub(crate) fn without(mut self, is_omitted: impl Fn(&Statement) -> bool) -> Self {
         self.own.remove(&is_omitted);
         self.listed.remove(&is_omitted);
         self
     }
 
     /// Treats the opt-ins as those of an identifier that two people have used.
-    pub(super) fn contest_consents(&mut self) {
+    pub(crate) fn contest_consents(&mut self) {
         for record in self.own.iter_mut().filter(|record| record.opts_in()) {
             record.set_companions(Companions::ALL);
         }
     }
 
     /// Returns the records as if the identifier had made these statements.
-    pub(super) fn extended<'a>(mut self, statements: impl Iterator<Item = &'a Statement>) -> Self {
+    pub(crate) fn extended<'a>(mut self, statements: impl Iterator<Item = &'a Statement>) -> Self {
         // An opt-out moves aside as it does in storage, so that precedence sees both records.
         for record in self.own.iter_mut() {
             if record.selector() == Selector::stated(record.purpose()) && record.opts_out() {

@@ -9,9 +9,12 @@ use std::cmp::Reverse;
 use refrain_proto::v1::{self, DecisionRule as Rule, Explanation};
 
 use self::statements::Statements;
-use super::decide::{DecisionQuery, Evaluation, Finding, Verdict};
+use super::decide::Evaluation;
+use super::decide::Finding;
 use super::last_word::Checked;
 use super::merge::{MergedRecords, MergedSubject};
+use crate::state::preferences::read::decide::DecisionQuery;
+use crate::state::preferences::read::decide::Verdict;
 use crate::state::{State, preferences::Statement};
 use crate::{IdentifierType, Mark, Namespace, PurposeName, Region, Rejection, SubjectToken};
 

@@ -3,8 +3,8 @@
 //! A ring does not record which request made each link. So if a request reaches a person only
 //! through a number or an address, that token gets a pointer to an identifier on each side.
 
-use super::graph::Graph;
-use super::links::{Identifier, Person};
+use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::people::links::{Identifier, Person};
 use crate::state::preferences::store::record::{Key, Pointer, PointerKind};
 use crate::state::{State, registry::NamespaceId};
 use crate::{Feature, IdentifierType, SubjectToken, Token, TokenRole, Unlink, limits};
@@ -29,7 +29,7 @@ fn distinguishing_types(shared: &IdentifierType) -> &'static [IdentifierType] {
 
 impl State {
     /// Stores the pointers for linkable `tokens` that are about to be linked.
-    pub(super) fn note_connectors(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
+    pub(crate) fn note_connectors(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
         let id = self.namespaces.owner(partition);
         let resolve = |one: &Identifier| self.namespaces.subject(*one);
         let named = tokens.iter().filter_map(|one| resolve(&self.identifier(partition, one)?));
@@ -121,7 +121,7 @@ impl State {
             && self.own_and_parent_keys(id, identifier).any(|key| self.is_connector(&key))
     }
 
-    pub(super) fn is_connector(&self, key: &Key) -> bool {
+    pub(crate) fn is_connector(&self, key: &Key) -> bool {
         self.connected_by(key).next().is_some()
     }
 

@@ -2,12 +2,11 @@
 
 use refrain_proto::v1::{self, StatementKind as Kind};
 
+use super::super::decide::Evaluation;
+use super::super::decide::Finding;
+use super::super::sources::{Inheritance, Source};
 use super::{Audience, Visibility};
-use crate::state::preferences::people::{
-    graph::Graph,
-    sources::{Inheritance, Source},
-};
-use crate::state::preferences::read::decide::{Evaluation, Finding};
+use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Key, Layer, Statement, StatementKind};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Millis, SubjectToken, Token, TokenRole, registry::PurposeId};
@@ -28,7 +27,7 @@ struct Named {
 }
 
 /// The records of a subject and of its linked identifiers, in the whole family of namespaces.
-pub(super) struct Statements<'a> {
+pub(crate) struct Statements<'a> {
     state: &'a State,
     namespace: NamespaceId,
     audience: Audience<'a>,

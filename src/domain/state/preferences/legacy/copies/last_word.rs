@@ -1,26 +1,26 @@
 //! Extends the consent of the address that receives a message to the other identifiers in a check.
 //! See "The address has the last word" in `docs/design/decisions.md`.
 
-use super::decide::{Reason, Verdict};
 use super::merge::{MergedRecords, MergedSubject, RecordView};
 use super::precedence::Denial;
 use crate::state::State;
+use crate::state::preferences::read::decide::{Reason, Verdict};
 use crate::state::preferences::store::record::{Companions, Statement};
 use crate::state::registry::NamespaceId;
 use crate::{Decision, Mark, Millis, SubjectToken, registry::PurposeId};
 
 /// The kinds of identifiers that say whose consent an opt-in is, even if a check lacks them.
-pub(super) const OWNERS: Companions = Companions::ACCOUNT.union(Companions::EMAIL);
+pub(crate) const OWNERS: Companions = Companions::ACCOUNT.union(Companions::EMAIL);
 
 /// One identifier in a check.
 #[derive(Clone, Copy)]
-pub(super) struct Checked<'t, 'r> {
+pub(crate) struct Checked<'t, 'r> {
     pub tokens: &'t [SubjectToken],
     pub view: RecordView<'r>,
 }
 
 /// An address's opt-in, and the kinds of identifiers that its request also named.
-pub(super) struct Consent {
+pub(crate) struct Consent {
     pub record: Statement,
     pub companions: Companions,
 }
@@ -56,7 +56,7 @@ impl State {
     }
 
     /// Like [`Self::extend_consent`], with `records` as the source for the earlier addresses.
-    pub(super) fn extend_consent_from<'t>(
+    pub(crate) fn extend_consent_from<'t>(
         &self,
         subject: &MergedSubject<'t>,
         purpose: PurposeId,
@@ -129,14 +129,14 @@ impl State {
         subject.identifiers().map(|(tokens, _)| denial_of(tokens)).collect()
     }
 
-    pub(super) fn has_consent(&self, view: RecordView<'_>, purpose: PurposeId) -> bool {
+    pub(crate) fn has_consent(&self, view: RecordView<'_>, purpose: PurposeId) -> bool {
         self.newest_denial(view, purpose).is_none()
             && view.deciding_record(&self.registry, purpose).is_some_and(Statement::opts_in)
     }
 
     /// Returns an address's valid opt-ins to the purpose, its ancestors, and the other purposes of
     /// the same deciding type.
-    pub(super) fn consents_of(
+    pub(crate) fn consents_of(
         &self,
         id: NamespaceId,
         address: &Checked<'_, '_>,

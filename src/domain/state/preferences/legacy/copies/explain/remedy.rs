@@ -3,11 +3,11 @@
 use refrain_proto::v1::{Change, Remedy};
 use uuid::Uuid;
 
+use super::super::decide::Evaluation;
+use super::super::merge::{MergedRecords, MergedSubject};
 use super::Explainer;
-use crate::state::preferences::read::{
-    decide::{Evaluation, Reason, Verdict},
-    merge::{MergedRecords, MergedSubject},
-};
+use crate::state::preferences::read::decide::Reason;
+use crate::state::preferences::read::decide::Verdict;
 use crate::state::preferences::store::record::{Companions, Statement, StatementKind};
 use crate::{Decision, EventId, IdentifierType, Millis, SubjectToken, limits, registry::PurposeId};
 
@@ -15,7 +15,7 @@ use crate::{Decision, EventId, IdentifierType, Millis, SubjectToken, limits, reg
 type Identifiers<'t> = [&'t [SubjectToken]];
 
 impl Explainer<'_> {
-    pub(super) fn remedy(&self, evaluation: &Evaluation<'_>, verdict: &Verdict) -> Option<Remedy> {
+    pub(crate) fn remedy(&self, evaluation: &Evaluation<'_>, verdict: &Verdict) -> Option<Remedy> {
         if verdict.reason == Reason::Overridden {
             return Some(Remedy { end_overrides: true, ..Default::default() });
         }

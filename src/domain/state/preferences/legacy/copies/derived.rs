@@ -37,7 +37,7 @@ pub struct Derived(BTreeMap<Header, Vec<Heir>>);
 
 impl State {
     /// Returns whether an identifier has opted in to the purpose of an opt-out since its date.
-    pub(super) fn has_revoked(
+    pub(crate) fn has_revoked(
         &self,
         id: NamespaceId,
         heir: &SubjectToken,
@@ -50,7 +50,7 @@ impl State {
     }
 
     /// Returns the opt-ins to a topic's ancestors, if it is a part that they can revoke.
-    pub(super) fn opt_ins_above<'a>(
+    pub(crate) fn opt_ins_above<'a>(
         &self,
         own: SubjectRecords<'a>,
         topic: &Topic,

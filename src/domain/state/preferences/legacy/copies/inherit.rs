@@ -6,9 +6,9 @@
 use hashbrown::{HashMap, HashSet};
 
 use super::derived::Derived;
-use super::graph::Graph;
-use super::person::Subject;
 use super::sources::{Inheritance, Source, newest};
+use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::people::person::Subject;
 use crate::state::preferences::store::record::{Key, Layer, Statement, StatementKind};
 use crate::state::preferences::write::change::SubjectChange;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
@@ -17,7 +17,7 @@ use crate::{Derivation, EventId, Rejection, SubjectToken};
 impl State {
     /// Plans the changes to the inherited opt-outs of a graph. They end or become older only if
     /// `removed_by` is given.
-    pub(super) fn derive(&mut self, graph: &Graph, removed_by: Option<EventId>) -> Derived {
+    pub(crate) fn derive(&mut self, graph: &Graph, removed_by: Option<EventId>) -> Derived {
         let mut changes = Derived::default();
         let removed_by = if graph.is_truncated { None } else { removed_by };
         for Inheritance { namespace: id, heirs, sources } in graph.inheritances(self) {
@@ -258,7 +258,7 @@ impl Apply<'_> {
     }
 
     /// Keeps the opt-outs that each identifier inherited `before` and does not inherit in `graph`.
-    pub(super) fn keep_lost(
+    pub(crate) fn keep_lost(
         &mut self,
         before: &[Inheritance],
         graph: &Graph,

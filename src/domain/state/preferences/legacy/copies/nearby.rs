@@ -32,7 +32,7 @@ impl State {
 
     /// Returns the tokens and all that any partition links to them. Returns `None` if they could
     /// exceed the limit on a person's identifiers, or if a family can have further links.
-    pub(super) fn few_linked(
+    pub(crate) fn few_linked(
         &self,
         partition: NamespaceId,
         tokens: &[SubjectToken],

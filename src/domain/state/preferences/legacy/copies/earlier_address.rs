@@ -8,7 +8,7 @@ use crate::state::preferences::store::record::{Companions, Layer, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Millis, SubjectToken, TokenRole, registry::PurposeId};
 
-pub(super) struct EarlierConsent {
+pub(crate) struct EarlierConsent {
     /// The opt-in that allows the purpose.
     pub opt_in: Statement,
     /// The address's opt-outs, without those that may be another person's.
@@ -35,7 +35,7 @@ fn is_inherited(record: &Statement) -> bool {
 
 impl State {
     /// Returns whether an identifier is denied, and would not be without its inherited opt-outs.
-    pub(super) fn is_denied_by_inheritance(
+    pub(crate) fn is_denied_by_inheritance(
         &self,
         view: RecordView<'_>,
         purpose: PurposeId,
@@ -56,7 +56,7 @@ impl State {
 
     /// Returns the newest consent of a linked address that had revoked everything that denies
     /// `address` before `address` inherited it.
-    pub(super) fn earlier_consent(
+    pub(crate) fn earlier_consent(
         &self,
         id: NamespaceId,
         address: &Checked<'_, '_>,
@@ -66,7 +66,7 @@ impl State {
     }
 
     /// Like [`Self::earlier_consent`], with `records` as the source for the linked addresses.
-    pub(super) fn earlier_consent_from(
+    pub(crate) fn earlier_consent_from(
         &self,
         id: NamespaceId,
         address: &Checked<'_, '_>,

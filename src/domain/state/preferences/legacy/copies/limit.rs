@@ -5,8 +5,8 @@
 
 use std::cmp::Reverse;
 
-use super::graph::{Graph, Member, components};
-use super::links::{Identifier, Person};
+use crate::state::preferences::people::graph::{Graph, Member, components};
+use crate::state::preferences::people::links::{Identifier, Person};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{Feature, Mark, Rejection, SubjectToken, TokenRole, limits};
 
@@ -86,7 +86,7 @@ impl Graph {
 impl State {
     /// Returns the tokens that can stand for one person. A list connects no token that has been
     /// erased, and nothing connects a marked identifier.
-    pub(super) fn personal(
+    pub(crate) fn personal(
         &self,
         partition: NamespaceId,
         tokens: &[SubjectToken],

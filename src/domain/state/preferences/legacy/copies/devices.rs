@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::graph::Graph;
 use super::sources::Inheritance;
+use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::Key;
 use crate::state::{State, registry::NamespaceId};
 use crate::{Event, IdentifierType, Mark, SubjectToken, Token, TokenRole};
@@ -40,14 +40,14 @@ impl State {
         owners.flat_map(|owner| devices().map(move |device| (owner, device.clone()))).collect()
     }
 
-    pub(super) fn attach_devices(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
+    pub(crate) fn attach_devices(&mut self, partition: NamespaceId, tokens: &[SubjectToken]) {
         for (owner, device) in self.attachments_of(partition, tokens) {
             self.records.attach(owner, &device);
         }
     }
 
     /// Returns whether a write needs an event to attach a device, or to renew its attachment.
-    pub(super) fn would_attach(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> bool {
+    pub(crate) fn would_attach(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> bool {
         let mut all = self.attachments_of(partition, tokens).into_iter();
         all.any(|(owner, device)| !self.records.is_recently_attached(owner, &device))
     }
@@ -88,7 +88,7 @@ impl State {
 
     /// Returns whether an unlink removes attachments of a token. An owner keeps its devices unless
     /// it is marked, because they were named with it, whomever it was linked to.
-    pub(super) fn unlink_detaches(&self, id: NamespaceId, subject: &SubjectToken) -> bool {
+    pub(crate) fn unlink_detaches(&self, id: NamespaceId, subject: &SubjectToken) -> bool {
         !self.attached_keys(id, subject.token).is_empty()
             && (is_device(subject)
                 || self.mark(id, std::slice::from_ref(subject)) != Mark::Personal)
@@ -107,7 +107,7 @@ impl State {
 
 impl Graph {
     /// Gives each device what its owners have or inherit in a namespace, for its GPC purposes.
-    pub(super) fn pass_to_devices(
+    pub(crate) fn pass_to_devices(
         &self,
         state: &State,
         id: NamespaceId,

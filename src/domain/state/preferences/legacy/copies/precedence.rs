@@ -25,7 +25,7 @@ pub struct Denial<'a> {
 impl Denial<'_> {
     /// Returns the newer of two denials. The tiebreaker must not depend on the order of the
     /// records, because snapshots do not preserve that order.
-    pub(super) fn or_newer(self, found: Option<Self>) -> Self {
+    pub(crate) fn or_newer(self, found: Option<Self>) -> Self {
         let rank = |one: &Self| {
             (one.record.recency(), one.record.purpose() == one.purpose, Reverse(one.purpose))
         };
@@ -46,7 +46,7 @@ impl State {
 
     /// Like [`Self::newest_denial`], but ignores the records that do not satisfy `counts`.
     #[inline]
-    pub(super) fn newest_denial_among<'a>(
+    pub(crate) fn newest_denial_among<'a>(
         &self,
         view: RecordView<'a>,
         purpose: PurposeId,
@@ -63,7 +63,7 @@ impl State {
     /// record, calls `visit` once for each descendant purpose that has an opt-out, passing the
     /// newest opt-out. Records that do not satisfy the `counts` predicate are filtered out before
     /// the newest record is selected, so an excluded record cannot hide an older one.
-    pub(super) fn for_each_denial<'a>(
+    pub(crate) fn for_each_denial<'a>(
         &self,
         view: RecordView<'a>,
         purpose: PurposeId,
@@ -144,13 +144,13 @@ impl<'a> RecordView<'a> {
     }
 
     /// Returns whether an opt-out of `*` applies, as it does after an erasure.
-    pub(super) fn is_opted_out_of_all(self, registry: &Registry) -> bool {
+    pub(crate) fn is_opted_out_of_all(self, registry: &Registry) -> bool {
         self.denying_record(registry, PurposeId::ROOT, &Statement::opts_out).is_some()
     }
 
     /// Returns the future expiry times of all opt-ins, for any purpose and also in the parent
     /// namespace, because the end of any of them could change a decision.
-    pub(super) fn expiries(self) -> impl Iterator<Item = Millis> {
+    pub(crate) fn expiries(self) -> impl Iterator<Item = Millis> {
         let records = self.own.iter().chain(self.inherited.iter());
         let expiries = records.filter_map(Statement::valid_until);
         expiries.filter(move |expiry| *expiry > self.at)
@@ -328,6 +328,6 @@ impl<'a> SubjectRecords<'a> {
 }
 
 /// Returns the newer of `found` and `record`, preferring `found` on a tie.
-pub(super) fn newer<'a>(found: Option<&'a Statement>, record: &'a Statement) -> &'a Statement {
+pub(crate) fn newer<'a>(found: Option<&'a Statement>, record: &'a Statement) -> &'a Statement {
     found.filter(|found| found.recency() >= record.recency()).unwrap_or(record)
 }

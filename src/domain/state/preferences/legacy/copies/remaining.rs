@@ -2,10 +2,10 @@
 
 use refrain_proto::v1::RemainingOptOut;
 
-use super::decide::{DecisionQuery, Reason};
 use super::merge::{MergedSubject, RecordView};
 use crate::state::State;
 use crate::state::preferences::Statement;
+use crate::state::preferences::read::decide::{DecisionQuery, Reason};
 use crate::{
     IdentifierType, Millis, Namespace, PurposeName, Rejection, ServiceName, SubjectToken,
     TokenRole, limits,

@@ -1,7 +1,10 @@
 //! Handles the copied opt-outs that feature levels below 17 left behind. A copy does not record its
 //! source, so any statement of a linked identifier for the same purpose counts as one.
 
-use super::{derived::Derived, graph::Graph, links::Identifier, sources::Source};
+use super::derived::Derived;
+use super::sources::Source;
+use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::people::links::Identifier;
 use crate::state::preferences::store::record::{Key, Statement};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{EventId, Rejection, SubjectToken, Token};

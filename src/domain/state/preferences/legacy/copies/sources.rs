@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::graph::Graph;
-use super::person::Subject;
+use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::people::person::Subject;
 use crate::state::preferences::store::{
     record::{Key, Layer, PointerKind, Record, Statement},
     records::{StatementSet, SubjectRecords},
@@ -67,7 +67,7 @@ impl Source {
 
     /// Returns what a relative or a device inherits: the opt-out if one of `purposes` covers it,
     /// and otherwise a part for each one that it covers. The name of its list stays behind.
-    pub(super) fn narrowed(&self, state: &State, purposes: &[PurposeId]) -> Vec<Self> {
+    pub(crate) fn narrowed(&self, state: &State, purposes: &[PurposeId]) -> Vec<Self> {
         let whole = Topic { list: None, ..self.topic.clone() };
         let with_topic = |topic| Self { topic, is_narrowed: true, ..self.clone() };
         if state.registry.path(whole.purpose).any(|step| purposes.contains(&step)) {
