@@ -94,8 +94,9 @@ impl MessageChecker {
         };
         let to_check = messages.iter().filter(|message| known(message).is_none());
         let to_check: Vec<_> = to_check.map(|message| &*message.identifiers).collect();
-        let (results, decided_at) = self.check(&to_check).await?;
-        let mut results = results.into_iter();
+        let (results, decided_at) = self.check(&to_check).await;
+        let results = results.into_iter().map(|result| self.classify(result));
+        let mut results = results.collect::<Result<Vec<_>>>()?.into_iter();
         let dispositions = messages.iter().map(|message| known(message).or_else(|| results.next()));
         let mut dispositions = dispositions
             .collect::<Option<Vec<_>>>()
@@ -109,7 +110,13 @@ impl MessageChecker {
             .unzip();
         for (owners, singles) in owners.chunks(CHECKS_PER_CALL).zip(singles.chunks(CHECKS_PER_CALL))
         {
-            for (index, result) in owners.iter().zip(self.check(singles).await?.0) {
+            for (index, result) in owners.iter().zip(self.check(singles).await.0) {
+                // On its own, an identifier whose type was never written cannot be checked.
+                let error = result.as_ref().err().and_then(Denied::error);
+                if error.is_some_and(|error| error.reason() == "IDENTIFIER_TYPE_UNDECLARED") {
+                    continue;
+                }
+                let result = self.classify(result)?;
                 if matches!(result, Disposition::Denied(reason) if outranks_unreadable(reason)) {
                     dispositions[*index] = result;
                 }
@@ -118,7 +125,7 @@ impl MessageChecker {
         Ok((dispositions, decided_at))
     }
 
-    async fn check(&self, to_check: &[&[Identifier]]) -> Result<(Vec<Disposition>, Instant)> {
+    async fn check(&self, to_check: &[&[Identifier]]) -> (Vec<Result<Allowed, Denied>>, Instant) {
         let calls = to_check.chunks(CHECKS_PER_CALL).map(async |chunk| {
             let requests =
                 || chunk.iter().map(|identifiers| self.request_for(identifiers)).collect();
@@ -136,8 +143,7 @@ impl MessageChecker {
         });
         let (times, results): (Vec<_>, Vec<_>) = join_all(calls).await.into_iter().unzip();
         let decided_at = times.into_iter().min().unwrap_or_else(Instant::now);
-        let results = results.into_iter().flatten().map(|result| self.classify(result));
-        Ok((results.collect::<Result<_>>()?, decided_at))
+        (results.into_iter().flatten().collect(), decided_at)
     }
 
     fn classify(&self, result: Result<Allowed, Denied>) -> Result<Disposition> {

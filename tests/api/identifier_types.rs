@@ -4,7 +4,10 @@ use refrain::{
     node::domain::value_sha256,
     proto::v1::{self, Decision, Identifier, IdentifierWarning, identifier::Form},
 };
-use test_support::builders::{evidence, value};
+use test_support::{
+    assert_contains,
+    builders::{evidence, value},
+};
 use tonic::{Code, Status};
 
 use super::{
@@ -41,10 +44,14 @@ struct Calls<'a>(&'a Node, &'a str);
 
 impl Calls<'_> {
     async fn try_check(&self, who: &str) -> Result<v1::CheckResponse, Status> {
+        self.check_for(who, "sale").await
+    }
+
+    async fn check_for(&self, who: &str, purpose: &str) -> Result<v1::CheckResponse, Status> {
         let request = v1::CheckRequest {
             namespace: self.1.to_owned(),
             identifiers: subject(who),
-            purpose: "sale".to_owned(),
+            purpose: purpose.to_owned(),
             service: "mailer".to_owned(),
             ..Default::default()
         };
@@ -130,11 +137,15 @@ async fn unknown_type_is_reported_until_it_is_written() {
         ("user_id:42", "TYPE_UNKNOWN user_id account"),
         ("emial:o'hara@example.com", "TYPE_NOT_EMAIL emial email"),
         ("patron_id:7", "TYPE_UNKNOWN patron_id patron"),
-        ("phone:+12025550101", "TYPE_UNKNOWN phone mobile"),
         ("lovelace:account", "TYPE_UNKNOWN lovelace"),
-        ("patron:8 device:1 name_vin:#1", ""),
     ] {
-        calls.expect(who, Decision::Allow, warning).await;
+        let rejected = calls.try_check(who).await;
+        assert_rejected(rejected, Code::InvalidArgument, "IDENTIFIER_TYPE_UNDECLARED");
+        calls.expect(&format!("{who} device:1"), Decision::Allow, warning).await;
+    }
+    calls.expect("phone:+12025550101", Decision::Allow, "TYPE_UNKNOWN phone mobile").await;
+    for who in ["patron:8", "device:1", "name_vin:#1"] {
+        calls.expect(who, Decision::Allow, "").await;
     }
     let services = calls.services().await;
     assert_eq!(services.mistakes.len(), 6);
@@ -147,6 +158,70 @@ async fn unknown_type_is_reported_until_it_is_written() {
     assert_eq!(later.mistakes.len(), 4);
     assert_eq!(later.written_types[0].similar, ["account_id=account"]);
     assert!(!format!("{services:?} {later:?}").contains("lovelace"));
+}
+
+#[tokio::test]
+async fn error_for_unknown_type_names_it_unless_it_could_be_an_identifier() {
+    let node = Node::start().await;
+    let calls = Calls(&node, "default");
+    let error = calls.try_check("acount:42").await.unwrap_err();
+    assert_contains(error.message(), &["`acount`", "probably `account`", "`identifier_types`"]);
+    let error = calls.try_check("lovelace:account").await.unwrap_err();
+    assert!(!error.message().contains("lovelace"), "{error}");
+
+    calls.configure("", "acount=account").await.unwrap();
+    calls.expect("acount:42", Decision::Allow, "").await;
+}
+
+#[tokio::test]
+async fn token_of_the_type_none_is_always_accepted() {
+    let node = Node::start().await;
+    let calls = Calls(&node, "default");
+    calls.opt_out("account:42").await;
+    let token = calls.tokens("account:42").await.replace("account:", "none:");
+    calls.expect(&token, Decision::Deny, "").await;
+    calls.configure("account", "").await.unwrap();
+    calls.expect(&token, Decision::Deny, "").await;
+}
+
+#[tokio::test]
+async fn unreadable_phone_is_omitted_from_a_link_and_a_check_for_email() {
+    let node = Node::start().await;
+    let calls = Calls(&node, "default");
+    let ada = "account:7 email:ada@example.com phone:12";
+    let allowed = calls.check_for(ada, "marketing.email").await.unwrap();
+    assert_eq!(allowed.decision(), Decision::Allow);
+    assert_eq!(summary(&allowed.warnings), "VALUE_MALFORMED phone");
+    for (who, purpose) in [
+        (ada, "marketing.sms"),
+        (ada, "sale"),
+        ("account:7 phone:12", "marketing.email"),
+        ("email:nobody phone:12", "marketing.email"),
+    ] {
+        let rejected = calls.check_for(who, purpose).await;
+        assert_rejected(rejected, Code::InvalidArgument, "IDENTIFIER_INVALID");
+    }
+
+    for who in [ada, "account:8 phone:12"] {
+        assert_eq!(calls.link(who).await.unwrap(), "VALUE_MALFORMED phone");
+    }
+    assert_rejected(calls.link("phone:12").await, Code::InvalidArgument, "IDENTIFIER_INVALID");
+    calls.set("account:7", "marketing", "").await.unwrap();
+    let denied = calls.check_for("email:ada@example.com phone:12", "marketing.email").await;
+    assert_eq!(denied.unwrap().decision(), Decision::Deny);
+}
+
+#[tokio::test]
+async fn essential_purpose_is_allowed_for_any_identifiers() {
+    let node = Node::start().await;
+    let calls = Calls(&node, "default");
+    for declared in ["any", "email"] {
+        calls.configure(declared, "").await.unwrap();
+        for who in ["phone:12", "email:nobody account:7", "acount:42", "E-Mail:ada@example.com"] {
+            let response = calls.check_for(who, "service.transaction").await.unwrap();
+            assert_eq!(response.reason(), v1::Reason::Essential, "{who}");
+        }
+    }
 }
 
 #[tokio::test]
@@ -336,7 +411,7 @@ async fn token_has_the_same_effect_as_its_value() {
     calls.link(&calls.tokens(&format!("sha256_email:{hash} account:2")).await).await.unwrap();
     calls.opt_out("id:account:2").await;
     calls.expect("email:bob@example.com", Decision::Deny, "").await;
-    calls.expect("id:bob@example.com", Decision::Allow, "TYPE_NOT_EMAIL id email").await;
+    calls.expect("id:bob@example.com device:1", Decision::Allow, "TYPE_NOT_EMAIL id email").await;
 }
 
 #[tokio::test]

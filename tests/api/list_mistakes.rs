@@ -81,8 +81,9 @@ async fn scrub_with_wrong_type_stops_without_output() {
 #[tokio::test]
 async fn scrub_only_warns_about_few_addresses_among_names() {
     // The last batch consists of one address.
-    let names = "joe\n".repeat(399);
-    let fixture = Fixture::start(&format!("to\nada@example.com\n{names}bob@example.com\n")).await;
+    let names = "joe,joe@example.com\n".repeat(399);
+    let list = format!("to,email\nada@example.com,\n{names}bob@example.com,\n");
+    let fixture = Fixture::start(&list).await;
     let output = fixture.run(&format!("{SCRUB} --column login=to"), 0).await;
     let page = fixture.upload("scrub", &[("answer_column", "login=to")]).await;
     for text in [output, page] {
@@ -135,8 +136,16 @@ async fn scrub_with_written_custom_type_does_not_warn() {
 }
 
 #[tokio::test]
+async fn scrub_stops_at_a_row_without_a_known_type() {
+    let fixture = Fixture::start("user\n7\n").await;
+    let output = fixture.run(&format!("{SCRUB} --column account_id=user"), 65).await;
+    assert_contains(&output, &["IDENTIFIER_TYPE_UNDECLARED", "probably `account`"]);
+}
+
+#[tokio::test]
 async fn scrub_reports_unknown_type_once() {
-    let fixture = Fixture::start(&format!("user\n{}", "7\n".repeat(900))).await;
+    let rows = "7,bob@example.com\n".repeat(900);
+    let fixture = Fixture::start(&format!("user,email\n{rows}")).await;
     let output = fixture.run(&format!("{SCRUB} --column account_id=user"), 0).await;
     let page = fixture.upload("scrub", &[("answer_column", "account_id=user")]).await;
     for text in [output, page] {

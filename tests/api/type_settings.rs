@@ -51,7 +51,7 @@ async fn mistakes_are_reported_until_suggested_commands_repair_them() {
     for id in ["email:ada@example.com", "account:1", "account_id:2"] {
         opt_out(&node, id).await;
     }
-    check(&node, "emial:ada@example.com", 0).await;
+    check(&node, "emial:ada@example.com", 65).await;
     for output in [
         cli(&node, "doctor", 2).await,
         cli(&node, "services", 0).await,

@@ -24,6 +24,7 @@ from refrain.v1.types_pb2 import DECISION_ALLOW
 Log = pytest.LogCaptureFixture
 ADDRESS, NUMBER, ZEROS = "ada@example.com", "+442079460958", str(UUID(int=0))
 MISTAKE = Identifier("account_id", "42")
+BOB = [email("bob@example.com"), MISTAKE]
 WARNING = IdentifierWarning(reason="TYPE_UNKNOWN", identifier_type="acount", message="unknown type")
 each_frame = pytest.mark.parametrize("frame", [pandas.DataFrame, polars.DataFrame], ids=["pandas", "polars"])
 
@@ -50,7 +51,7 @@ def client(node: Node, namespace: str) -> Iterator[Client]:
 
 
 def test_guard_runs_and_warns_once(client: Client, caplog: Log) -> None:
-    guarded = client.requires("sale", lambda: MISTAKE)(Mock(return_value="ran"))
+    guarded = client.requires("sale", lambda: BOB)(Mock(return_value="ran"))
     assert [guarded(), guarded()] == ["ran", "ran"]
     assert caplog.text.count("TYPE_UNKNOWN") == 1
 
@@ -59,10 +60,11 @@ def test_guard_runs_and_warns_once(client: Client, caplog: Log) -> None:
 def test_async_client_warns_once(node: Node, namespace: str, caplog: Log) -> None:
     async def main() -> None:
         async with AsyncClient(node.address, namespace=namespace, deadline=TIMEOUT, permit_life=600) as client:
-            with await client.permit(MISTAKE, "sale") as permit:
+            with await client.permit(BOB, "sale") as permit:
                 assert "TYPE_UNKNOWN" in caplog.text
-                assert permit.decision.warnings == (await client.check(MISTAKE, "sale")).warnings
-            rows = await client.scrub(polars.DataFrame({"id": ["1"], "email": [""]}), "sale", {"id": "account_id"})
+                assert permit.decision.warnings == (await client.check(BOB, "sale")).warnings
+            frame = polars.DataFrame({"id": ["1"], "tv": ["2"], "email": [""]})
+            rows = await client.scrub(frame, "sale", {"id": "account_id", "tv": "ctv"})
             assert (rows.warnings[0].nearest_type, rows.unchecked_columns) == ("account", ("email",))
 
     asyncio.run(main())
@@ -125,20 +127,21 @@ def test_scrub_passes_hash_type_through(stand_in: MockNode) -> None:
 
 @each_frame
 def test_scrub_stops_for_addresses_until_their_type_is_written(client: Client, frame: Any) -> None:
-    rows = frame({"to": [ADDRESS]})
+    rows = frame({"to": [ADDRESS], "tv": ["1"]})
     for _ in range(2):
         with pytest.raises(Error, match=r"'to'.*login.*TYPE_NOT_EMAIL"):
-            client.scrub(rows, "sale", {"to": "login"})
+            client.scrub(rows, "sale", {"to": "login", "tv": "ctv"})
     client.opt_out(Identifier("login", ADDRESS), "sale")
-    assert len(client.scrub(rows, "sale", {"to": "login"}).denied) == 1
+    assert len(client.scrub(rows, "sale", {"to": "login", "tv": "ctv"}).denied) == 1
 
 
 @each_frame
 def test_scrub_warns_about_one_address_among_names(client: Client, frame: Any) -> None:
-    rows = client.scrub(frame({"to": ["bob@example.com", "eve", "joe"]}), "sale", {"to": "login"})
+    columns = {"to": "login", "tv": "ctv"}
+    rows = client.scrub(frame({"to": ["bob@example.com", "eve", "joe"], "tv": ["1"] * 3}), "sale", columns)
     assert (len(rows.allowed), rows.warnings[0].reason) == (3, "TYPE_NOT_EMAIL")
     with pytest.raises(Error, match="TYPE_NOT_EMAIL"):
-        client.scrub(frame({"to": ["bob@example.com", "eve", "", None]}), "sale", {"to": "login"})
+        client.scrub(frame({"to": ["bob@example.com", "eve", "", None], "tv": ["1"] * 4}), "sale", columns)
 
 
 @each_frame

@@ -1,8 +1,10 @@
 //! Turns the mistakes in a call's identifiers into warnings, and counts them for operators.
 
+use std::ops::Range;
+
 use refrain_domain::{
-    Access, IdentifierRef, IdentifierType, Mistake, MistakeKind, MistakeSource, Rejection,
-    ServiceName, State, SubjectToken, TokenSettings,
+    Access, IdentifierRef, IdentifierType, Mistake, MistakeKind, MistakeSource, PurposeName,
+    Rejection, ServiceName, State, SubjectToken, TokenSettings,
 };
 use refrain_proto::v1::{Identifier, IdentifierMistake, IdentifierWarning, identifier::Form};
 
@@ -33,7 +35,117 @@ impl Api {
     }
 }
 
+/// The position of a subject's tokens, and its warnings.
+type Reviewed = (Range<usize>, Vec<IdentifierWarning>);
+
 impl Review<'_> {
+    /// Appends the tokens of a check's subject to `tokens`. Rejects an invalid identifier, an
+    /// undeclared type and a subject without any known type, unless the purpose tolerates them.
+    #[inline]
+    pub fn check<'i, I>(
+        &mut self,
+        state: &State,
+        purpose: &PurposeName,
+        identifiers: &'i [I],
+        tokens: &mut Vec<SubjectToken>,
+    ) -> Result<Reviewed, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        let settings = self.settings;
+        let is_essential = || state.registry().get(purpose).is_some_and(|one| one.essential);
+        let start = tokens.len();
+        let tokenizer = settings.tokenizer(&self.api.parts().token_key);
+        let range = match tokenizer.append_tokens(identifiers, tokens) {
+            Ok(range) if tokens[start..].iter().all(|one| settings.matches_parent(one)) => range,
+            // The state rejects a token from another namespace.
+            Ok(range) if !is_essential() => range,
+            Err(rejection) if rejection.reason() != "IDENTIFIER_INVALID" => return Err(rejection),
+            result => {
+                tokens.truncate(start);
+                let all: Vec<IdentifierRef<'_>> = identifiers.iter().map(Into::into).collect();
+                let Some((kept, omitted)) = self.omit_invalid(state, purpose, &all) else {
+                    return result.map(|range| (range, Vec::new()));
+                };
+                let range = tokenizer.append_tokens::<IdentifierRef<'_>>(&kept, tokens)?;
+                let mut warnings = self.of_check::<IdentifierRef<'_>>(&kept, is_essential)?;
+                self.warn_of_omitted(&omitted, &mut warnings);
+                return Ok((range, warnings));
+            }
+        };
+        Ok((range, self.of_check(identifiers, is_essential)?))
+    }
+
+    /// Returns the warnings for a check's valid identifiers.
+    #[inline]
+    fn of_check<'i, I>(
+        &mut self,
+        identifiers: &'i [I],
+        is_essential: impl Fn() -> bool,
+    ) -> Result<Vec<IdentifierWarning>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        let types = &self.settings.types;
+        match self.strictly(identifiers, Access::Read) {
+            Ok(warnings) if warnings.is_empty() || types.knows_any(identifiers) => Ok(warnings),
+            result if is_essential() => Ok(result.unwrap_or_default()),
+            Ok(_) => {
+                let first: IdentifierRef<'_> = (&identifiers[0]).into();
+                Err(types.unknown_type(&IdentifierType::parse(first.r#type)?))
+            }
+            Err(rejection) => Err(rejection),
+        }
+    }
+
+    /// Splits a subject into the identifiers to check and those to omit. An essential purpose needs
+    /// no valid identifier, and an email to a valid address needs no readable phone number.
+    #[cold]
+    fn omit_invalid<'i>(
+        &self,
+        state: &State,
+        purpose: &PurposeName,
+        all: &[IdentifierRef<'i>],
+    ) -> Option<(Vec<IdentifierRef<'i>>, Vec<IdentifierRef<'i>>)> {
+        let tokenizer = self.settings.tokenizer(&self.api.parts().token_key);
+        let tokens = |one: &IdentifierRef<'_>| tokenizer.tokens(&[*one]).unwrap_or_default();
+        if state.registry().get(purpose)?.essential {
+            let (mut kept, omitted): (Vec<_>, _) = all.iter().partition(|one| {
+                tokens(one).first().is_some_and(|first| self.settings.matches_parent(first))
+            });
+            if kept.is_empty() {
+                kept.push(IdentifierRef::NOBODY);
+            }
+            return Some((kept, omitted));
+        }
+        let (omitted, kept): (_, Vec<IdentifierRef<'i>>) =
+            all.iter().partition(|one| tokenizer.is_unreadable_phone(**one));
+        let is_address = |one: &IdentifierRef<'_>| {
+            one.placeholder().is_none()
+                && tokens(one).iter().any(|token| token.identifier_type == IdentifierType::EMAIL)
+        };
+        let is_email = state.registry().is_decided_by(purpose, &IdentifierType::EMAIL)
+            && kept.iter().any(is_address)
+            && kept.iter().all(|one| !tokens(one).is_empty());
+        is_email.then_some((kept, omitted))
+    }
+
+    /// Adds a warning for each type among the invalid identifiers that a call has omitted.
+    pub fn warn_of_omitted(
+        &mut self,
+        omitted: &[IdentifierRef<'_>],
+        warnings: &mut Vec<IdentifierWarning>,
+    ) {
+        let types = omitted.iter().filter_map(|one| IdentifierType::parse(one.r#type).ok());
+        for identifier_type in types {
+            let warning =
+                self.count(&Mistake { kind: MistakeKind::ValueMalformed, identifier_type });
+            if warnings.len() < limits::MAX_IDENTIFIER_WARNINGS && !warnings.contains(&warning) {
+                warnings.push(warning);
+            }
+        }
+    }
+
     /// Returns the warnings for the subject of a check or an opt-in. Rejects an undeclared type.
     #[inline]
     pub fn strictly<'i, I>(

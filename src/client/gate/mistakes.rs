@@ -17,7 +17,7 @@ type Unreported =
 pub struct Mistakes(Mutex<Unreported>);
 
 impl Mistakes {
-    /// Counts and returns the warnings for a check. Returns `None` if a node would reject it.
+    /// Counts and returns the warnings for a check. Returns `None` if a node may reject it.
     #[inline]
     pub(super) fn review(
         &self,
@@ -33,7 +33,8 @@ impl Mistakes {
         let mistakes = mistakes.into_iter().take(MAX_IDENTIFIER_WARNINGS);
         let warnings: Vec<_> = mistakes.map(|one| self.count(naming, service, one)).collect();
         client.warn_once(&warnings);
-        (worst != MistakeKind::TypeUndeclared).then_some(warnings)
+        let is_accepted = worst != MistakeKind::TypeUndeclared;
+        (is_accepted && naming.types.knows_any(identifiers)).then_some(warnings)
     }
 
     #[cold]

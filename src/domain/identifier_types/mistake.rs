@@ -2,7 +2,7 @@
 
 use refrain_proto::v1::IdentifierWarning;
 
-use super::{TypeLabel, TypeRules};
+use super::{BUILT_IN, TypeLabel, TypeRules};
 use crate::{names::IdentifierType, rejection::Rejection};
 
 /// The reason of an [`IdentifierWarning`], most serious first.
@@ -87,6 +87,10 @@ impl TypeRules {
                 "the identifier type `{name}` has not been written in this namespace before, so \
                  it matches no earlier opt-out"
             ),
+            MistakeKind::ValueMalformed if BUILT_IN.contains(&name) => format!(
+                "a `{name}` value is not valid, so it matches no opt-outs and is not linked; check \
+                 the value's format"
+            ),
             MistakeKind::ValueMalformed => format!(
                 "a `{name}` value is not valid for the type that this name stands for, so it does \
                  not match that type's opt-outs; check the value's format"
@@ -130,14 +134,33 @@ impl TypeRules {
     /// Returns the error of a check or an opt-in with an undeclared type at `index`.
     pub fn rejection(&self, index: usize, name: &IdentifierType) -> Rejection {
         let declared: Vec<_> = self.declared().iter().map(IdentifierType::as_str).collect();
-        let (label, position) = (self.label(name), index + 1);
         Rejection::IdentifierTypeUndeclared {
-            which: if label.is_checksum() {
-                format!("the type of identifier {position}")
-            } else {
-                format!("the identifier type `{label}` (identifier {position})")
-            },
+            which: self.describe(index, name),
             declared: declared.join(", "),
+        }
+    }
+
+    /// Returns the error of a check without any known type. `name` is its first type.
+    ///
+    /// The reason is that of an undeclared type, which clients already treat as a mistake in the
+    /// configuration instead of in one person's data.
+    pub fn unknown_type(&self, name: &IdentifierType) -> Rejection {
+        Rejection::IdentifierTypeUndeclared {
+            which: format!("{}, and no write has used it", self.describe(0, name)),
+            declared: match self.nearest(name.as_str()) {
+                Some(nearest) => format!("probably `{nearest}`"),
+                None => format!("such as {}", BUILT_IN.join(", ")),
+            },
+        }
+    }
+
+    /// Refers to the type at `index`, without its name if that could be a misplaced identifier.
+    fn describe(&self, index: usize, name: &IdentifierType) -> String {
+        let (label, position) = (self.label(name), index + 1);
+        if label.is_checksum() {
+            format!("the type of identifier {position}")
+        } else {
+            format!("the identifier type `{label}` (identifier {position})")
         }
     }
 

@@ -29,7 +29,7 @@ pub fn parse_sha256(text: &str) -> Option<[u8; 32]> {
 }
 
 /// Like [`hashed_type`], but also for names that leave the algorithm open.
-fn possibly_hashed_type(name: &str) -> Option<&str> {
+pub(super) fn possibly_hashed_type(name: &str) -> Option<&str> {
     let plain = || name.strip_prefix("hashed_").or(name.strip_suffix("_hash"));
     hashed_type(name).or_else(|| plain().filter(|plain| BUILT_IN.contains(plain)))
 }

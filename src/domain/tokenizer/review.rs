@@ -2,7 +2,10 @@
 
 use smallvec::SmallVec;
 
-use super::{FormRef, IdentifierRef, Placeholder, Tokenizer, placeholder::may_be_filler_address};
+use super::{
+    FormRef, IdentifierRef, Placeholder, Tokenizer, names::possibly_hashed_type,
+    placeholder::may_be_filler_address,
+};
 use crate::{
     identifier_types::{BUILT_IN, Mistake, MistakeKind, TypeRules},
     limits,
@@ -34,6 +37,36 @@ impl TypeRules {
         };
         !self.questions_email && matches!(identifiers, [one] if is_real_address(one.into()))
     }
+
+    /// Returns whether one of a subject's types is built in, written or configured. Otherwise, a
+    /// check must fail, because it cannot find any opt-out.
+    pub fn knows_any<'i, I>(&self, identifiers: &'i [I]) -> bool
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        let is_known = |name: &str| {
+            BUILT_IN.contains(&name) || COMPOSITE.contains(&name) || !self.is_new(name)
+        };
+        identifiers.iter().map(Into::into).any(|one: IdentifierRef<'_>| {
+            is_known(one.r#type)
+                || possibly_hashed_type(one.r#type).is_some_and(is_known)
+                || one.unwrapped().is_some_and(|(name, _)| is_known(name.as_str()))
+                || one.r#type == IdentifierType::PLACEHOLDER.as_str()
+                || one.is_exempt()
+        })
+    }
+}
+
+impl IdentifierRef<'_> {
+    /// A hash that identifies nobody, with which tools test their settings.
+    pub const NOBODY: Self = Self { r#type: "account", form: Some(FormRef::Sha256(&[0; 32])) };
+
+    /// Returns whether the type is irrelevant. Events can contain tokens of the type `none`.
+    fn is_exempt(&self) -> bool {
+        self.form == Self::NOBODY.form
+            || self.r#type == IdentifierType::NONE.as_str()
+                && matches!(self.form, Some(FormRef::Token(_)))
+    }
 }
 
 impl Tokenizer<'_> {
@@ -54,6 +87,13 @@ impl Tokenizer<'_> {
         mistakes
     }
 
+    /// Returns whether an identifier is the value of a phone number that cannot be parsed.
+    pub fn is_unreadable_phone(&self, identifier: IdentifierRef<'_>) -> bool {
+        identifier.r#type == "phone"
+            && matches!(identifier.form, Some(FormRef::Value(_)))
+            && self.parse_one(identifier, &mut |_, _| {}).is_err()
+    }
+
     fn review_one(
         &self,
         identifier: IdentifierRef<'_>,
@@ -61,8 +101,7 @@ impl Tokenizer<'_> {
         subject: &[IdentifierRef<'_>],
         mistakes: &mut Vec<Mistake>,
     ) {
-        // Tools test their settings with this hash, which identifies nobody.
-        if identifier.form == Some(FormRef::Sha256(&[0; 32])) {
+        if identifier.is_exempt() {
             return;
         }
         let of_value = match identifier.placeholder() {

@@ -152,7 +152,9 @@ async fn earlier_identifiers_keep_denying_without_warnings() {
             String::from_utf8(output.stderr).unwrap()
         };
         eventually("the earlier types are known", || async {
-            check("--id patron_id:7", 0).contains("did you mean `patron`").then_some(())
+            check("--id patron_id:7 --id device:new", 0)
+                .contains("did you mean `patron`")
+                .then_some(())
         })
         .await;
         for subject in [

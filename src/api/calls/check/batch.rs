@@ -7,9 +7,7 @@ use std::{mem, ops::Range};
 
 use prost::Message as _;
 use refrain_auth::{Permission, Requirement};
-use refrain_domain::{
-    Access, CheckPlan, Millis, Rejection, Revision, State, SubjectToken, Verdict,
-};
+use refrain_domain::{CheckPlan, Millis, Rejection, Revision, State, SubjectToken, Verdict};
 use refrain_proto::v1::{CheckRequest, IdentifierWarning};
 use tokio::time::Instant;
 
@@ -171,14 +169,12 @@ impl Api {
                 Ok(params) => {
                     let settings =
                         settings.get_or_insert_with(|| state.read_settings(&params.namespace));
-                    let tokenizer = settings.tokenizer(&self.parts().token_key);
                     let service = params.service.clone();
                     let mut review = self.review(settings, &service);
                     let first_token = decided.tokens.len();
                     let subjects = run.iter().map(|item| {
                         let identifiers = batch.identifiers(item);
-                        let range = tokenizer.append_tokens(identifiers, &mut decided.tokens)?;
-                        Ok((range, review.strictly(identifiers, Access::Read)?))
+                        review.check(state, &params.purpose, identifiers, &mut decided.tokens)
                     });
                     let subjects: Vec<_> = subjects.collect();
                     if run.len() > 1 {

@@ -3,8 +3,8 @@
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    Access, Audience, Change, Event, Millis, Namespace, PurposeName, Rejection, State,
-    SubjectToken, Verdict, Visibility,
+    Audience, Change, Event, Millis, Namespace, PurposeName, Rejection, State, SubjectToken,
+    Verdict, Visibility,
 };
 use refrain_feed::Head;
 use refrain_formats::labels::ExplainedCheck;
@@ -54,9 +54,12 @@ impl Api {
             self.read_all_purposes(&call, deadline, params.requirement(), tokens, |state, at| {
                 let settings = state.read_settings(&params.namespace);
                 let purposes = [&params.purpose].into_iter();
-                let draft = self.draft(state, at, &call, &params, &identifiers, purposes)?;
+                let mut tokens = Vec::new();
                 let mut review = self.review(&settings, &params.service);
-                Ok((draft, review.strictly(&identifiers, Access::Read)?))
+                let (_, warnings) =
+                    review.check(state, &params.purpose, &identifiers, &mut tokens)?;
+                let subject = (&identifiers[..], settings.own_parts(tokens)?);
+                Ok((self.draft(state, at, &call, &params, subject, purposes)?, warnings))
             });
         let (mut draft, warnings) = read.await?;
         self.add_history(&call, &mut draft).await?;
@@ -83,7 +86,8 @@ impl Api {
         let (deadline, tokens) = (call.deadline.step(), limits::MAX_LINKED_TOKENS);
         let read = self.read_all_purposes(&call, deadline, required, tokens, |state, at| {
             let purposes = state.registry().purposes().map(|purpose| &purpose.name);
-            self.draft(state, at, &call, &params, &identifiers, purposes)
+            let tokens = self.tokens_at(state, &params.namespace, &identifiers)?;
+            self.draft(state, at, &call, &params, (&identifiers, tokens), purposes)
         });
         let mut draft = read.await?;
         self.add_history(&call, &mut draft).await?;
@@ -96,11 +100,10 @@ impl Api {
         at: Millis,
         call: &Call,
         params: &CheckParams,
-        identifiers: &[Identifier],
+        (identifiers, tokens): (&[Identifier], Vec<SubjectToken>),
         purposes: impl Iterator<Item = &'a PurposeName>,
     ) -> Result<Draft, Rejection> {
         let namespace = &params.namespace;
-        let tokens = self.tokens_at(state, namespace, identifiers)?;
         check_not_ahead(state, params.schema_version, params.min_revision)?;
         // The tokens omit repeated identifiers.
         let single = identifiers.chunks(1).map(|one| self.tokens_at(state, namespace, one));

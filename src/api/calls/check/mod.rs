@@ -10,8 +10,8 @@ use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    Access, Decision, DecisionQuery, Millis, Namespace, PurposeName, Reason, Region, Rejection,
-    Revision, ServiceName, State, SubjectToken, Verdict, wire::Writer,
+    Decision, DecisionQuery, Millis, Namespace, PurposeName, Reason, Region, Rejection, Revision,
+    ServiceName, State, SubjectToken, Verdict, wire::Writer,
 };
 use refrain_proto::{
     RawCodec,
@@ -146,9 +146,9 @@ impl Api {
         let deadline = call.deadline.step();
         let read = self.read_with_deadline(&call, deadline, params.requirement(), |state, at| {
             let settings = state.read_settings(&params.namespace);
-            let tokens = settings.tokenizer(&self.parts().token_key).tokens(&identifiers)?;
+            let mut tokens = Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
             let mut review = self.review(&settings, &params.service);
-            let warnings = review.strictly(&identifiers, Access::Read)?;
+            let (_, warnings) = review.check(state, &params.purpose, &identifiers, &mut tokens)?;
             let reached = check_not_ahead(state, params.schema_version, params.min_revision);
             let verdict = reached.and_then(|()| Check::new(params, &tokens).decide(state, at));
             Ok((tokens, warnings, verdict))

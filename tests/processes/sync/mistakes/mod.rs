@@ -61,19 +61,15 @@ const CASES: &[Case] = &[
     Case {
         name: "address-under-other-type",
         person: &[("email_address", ADA)],
-        outcome: "ALLOW TYPE_NOT_EMAIL",
-        except: &[
-            ("scrub", "ERROR TYPE_NOT_EMAIL"),
-            ("postgres", "ERROR TYPE_NOT_EMAIL"),
-            ("python", "ERROR TYPE_NOT_EMAIL"),
-        ],
+        outcome: "ERROR IDENTIFIER_TYPE_UNDECLARED",
+        except: &[("scrub", "ERROR TYPE_NOT_EMAIL"), ("postgres", "ERROR TYPE_NOT_EMAIL")],
         ..DENIED
     },
     Case {
         name: "unknown-type",
         opt_out: "account:4711",
         person: &[("user_id", "4711")],
-        outcome: "ALLOW TYPE_UNKNOWN",
+        outcome: "ERROR IDENTIFIER_TYPE_UNDECLARED",
         except: &[("postgres", "ERROR TYPE_UNKNOWN")],
         ..DENIED
     },
