@@ -7,6 +7,7 @@ use refrain::proto::v1::{
 use test_support::builders::email;
 use tonic::Code;
 
+use super::cli::{command_for, run};
 use super::parent_namespace::add_company_and_brand;
 use super::support::{Node, assert_rejected};
 
@@ -162,4 +163,22 @@ async fn assumed_opt_outs_are_explained_and_not_recorded() {
     assert_eq!(after.results[1].decision(), Decision::Allow);
     assert_eq!(after.revision, response.revision);
     assert!(after.results[0].origin.is_none() && after.results[0].person.is_empty());
+}
+
+#[tokio::test]
+async fn audience_check_reports_a_bounce_unless_the_person_also_opted_out() {
+    let node = Node::start().await;
+    node.opt_out("ada@example.com", "marketing.email").await;
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("list"), "email\nada@example.com\nkim@example.com\n").unwrap();
+    let line = "import list --list bounces --bounces --purpose marketing.email";
+    let (status, _, stderr) = run(command_for(&node, line).current_dir(dir.path())).await;
+    assert_eq!(status, 0, "{stderr}");
+
+    let request = audience("", "marketing.email", &["ada@example.com", "kim@example.com"]);
+    let mut sync = SyncServiceClient::new(node.channel.clone());
+    let response = sync.check_audience(CheckAudienceRequest { explain: true, ..request }).await;
+    let results = response.unwrap().into_inner().results;
+    let reasons: Vec<_> = results.iter().map(|one| (one.reason(), one.origin.is_some())).collect();
+    assert_eq!(reasons, [(Reason::OptedOut, true), (Reason::Bounced, false)]);
 }

@@ -6,9 +6,9 @@ use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::{ConnectorError, check_not_ahead};
 use refrain_base::Pacer;
 use refrain_domain::{
-    Access, AppendRows, Body, CheckPlan, Command, CommandOutcome, DecisionQuery, EventId,
+    Access, AppendRows, Audience, Body, CheckPlan, Command, CommandOutcome, DecisionQuery, EventId,
     IdentifierType, ImportRow, Millis, Namespace, PurposeName, Rejection, ServiceName, State,
-    SubjectToken, Token,
+    SubjectToken, Token, Visibility,
 };
 use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
 
@@ -18,6 +18,9 @@ use crate::{
     limits,
     status::{Failure, Input},
 };
+
+/// The first feature level at which the state itself distinguishes a bounce from an opt-out.
+const BOUNCED_LEVEL: u32 = 20;
 
 impl Api {
     pub async fn check_audience(
@@ -56,18 +59,18 @@ impl Api {
 
         // Overrides never apply to a check without a service.
         let no_service = ServiceName::none();
-        let plan = check_not_ahead(&state, request.schema_version, 0).and_then(|()| {
-            state.plan_check(&DecisionQuery {
-                namespace: &namespace,
-                tokens: &placeholder,
-                purpose: &purpose,
-                service: &no_service,
-                schema_version: request.schema_version,
-                min_revision: 0,
-                at,
-                region,
-            })
-        });
+        let query = DecisionQuery {
+            namespace: &namespace,
+            tokens: &placeholder,
+            purpose: &purpose,
+            service: &no_service,
+            schema_version: request.schema_version,
+            min_revision: 0,
+            at,
+            region,
+        };
+        let plan = check_not_ahead(&state, request.schema_version, 0)
+            .and_then(|()| state.plan_check(&query));
         let plan = plan.map_err(Failure::from);
         self.record_usage(&service, request.schema_version, &plan);
         let (plan, mut pacer) = (plan?, Pacer::start());
@@ -78,7 +81,16 @@ impl Api {
             if tokens.is_ok() {
                 review.strictly_from(results.len(), identifier, Access::Read)?;
             }
-            results.push(decide(&plan, &tokens, request.explain));
+            let mut result = decide(&plan, &tokens, request.explain);
+            if let Ok(tokens) = &tokens
+                && result.origin.as_ref().is_some_and(|origin| !origin.direct)
+                && state.feature_level() < BOUNCED_LEVEL
+                && has_only_bounced(&state, DecisionQuery { tokens, ..query })
+            {
+                result.set_reason(v1::Reason::Bounced);
+                result.origin = None;
+            }
+            results.push(result);
             pacer.pace().await;
         }
         Ok(v1::CheckAudienceResponse {
@@ -241,6 +253,16 @@ fn truncate(text: &mut String, max_bytes: usize) {
     let end = (0..=max_bytes).rfind(|end| text.is_char_boundary(*end));
     text.truncate(end.unwrap_or(0));
     text.shrink_to_fit();
+}
+
+/// Returns whether a single bounce causes a denial, which connectors must then not forward.
+fn has_only_bounced(state: &State, query: DecisionQuery<'_>) -> bool {
+    let audience = Audience { positions: &[0], visibility: &|_, _| Visibility::Preferences };
+    let explained = state.explainer(query, audience).and_then(|one| one.explain(query.purpose));
+    explained.is_ok_and(|(_, explanation)| {
+        explanation.other_denials.is_empty()
+            && explanation.statement.is_some_and(|one| one.kind() == v1::StatementKind::Bounce)
+    })
 }
 
 /// Decides for one identifier. An invalid identifier is denied without a reason.
