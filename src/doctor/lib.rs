@@ -63,6 +63,12 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
              \"Upgrade from below level {MIN_SERVED_LEVEL}\" in the upgrade guide",
             status.feature_level
         )));
+    } else if status.feature_level > 0 && !status.waits_for_upgrade.is_empty() {
+        findings.push(fix(format!(
+            "the cluster still follows the rules of feature level {}: when all nodes run this \
+             version, run `refrain cluster upgrade`",
+            status.feature_level
+        )));
     }
     let nodes: Vec<&Member> = status.members.iter().filter(|member| member.reachable).collect();
     let reported: Vec<(u64, Vec<Setting>)> = nodes.iter().map(|node| settings(node)).collect();
@@ -346,6 +352,15 @@ mod tests {
             let alarms = unready(&StatusResponse { feature_level, members, ..Default::default() });
             assert!(alarms[0].contains(advice), "{alarms:?}");
         }
+    }
+
+    #[test]
+    fn pending_feature_level_needs_a_fix() {
+        let waits_for_upgrade = vec!["the rules of feature level 20".to_owned()];
+        let status = StatusResponse { feature_level: 19, waits_for_upgrade, ..Default::default() };
+        let found = examine(&status, None);
+        let [(Severity::Fix, message)] = &found[..] else { panic!("{found:?}") };
+        assert!(message.contains("`refrain cluster upgrade`"), "{message}");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use refrain_proto::v1::{AddRequest, RemoveRequest};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{bring_in, replaced, status, verified};
+use super::{bring_in, replaced, status, upgrade, verified};
 
 /// Maximum time that `add` waits for the list of existing members.
 const PRIOR_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -45,11 +45,7 @@ pub enum ClusterCommand {
         #[arg(value_name = "NODE_ID", default_value = "")]
         node: String,
     },
-    /// Enable the features of a new Refrain version
-    ///
-    /// All members must already be running the new version. After this command, members can no
-    /// longer be downgraded.
-    Upgrade,
+    Upgrade(upgrade::UpgradeArgs),
     /// Set the cluster's time back after a clock that was ahead has been corrected
     ///
     /// Opt-outs with a date in the future get the current time, and such opt-ins get the time of
@@ -161,11 +157,7 @@ impl ClusterCommand {
                 let response = client.transfer_leader(&node).await?;
                 output.show(format!("{} is now the leader", response.leader_id), json(&response))
             }
-            Self::Upgrade => {
-                let response = client.cluster_upgrade().await?;
-                let text = format!("feature level {} is active", response.feature_level);
-                output.show(text, json(&response))
-            }
+            Self::Upgrade(args) => args.run(session).await,
             Self::ResetTime => {
                 if !output.confirm("The dates of recent choices will change. Are all clocks right?")
                 {

@@ -9,6 +9,7 @@ pub mod principal;
 mod replaced;
 pub mod serve;
 mod status;
+mod upgrade;
 mod verified;
 
 pub use members::ClusterCommand;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use refrain_domain::{Body, FEATURE_LEVEL, Principal, Proposal, RaiseFeatureLevel};
+use refrain_domain::{Body, FEATURE_LEVEL, Principal, Proposal, RaiseFeatureLevel, State};
 use refrain_proto::peer::administer_request::Act;
 use tokio::time::Instant;
 
@@ -49,6 +49,9 @@ async fn check_members(core: &Core) -> Result<(), AdminError> {
 
 /// Raises the feature level to the highest level that this binary supports, and returns the new
 /// level. Runs on the leader.
+///
+/// If the level needs a conversion, each command converts one batch, and the last one raises the
+/// level. The progress is replicated, so a later call continues an interrupted one.
 pub async fn raise(core: &Core, principal: &Principal) -> Result<u32, AdminError> {
     check_members(core).await?;
     let level = FEATURE_LEVEL;
@@ -56,6 +59,10 @@ pub async fn raise(core: &Core, principal: &Principal) -> Result<u32, AdminError
         principal: principal.clone(),
         body: Body::RaiseFeatureLevel(RaiseFeatureLevel { level }),
     };
-    core.propose(&raise).await?;
-    Ok(level)
+    loop {
+        core.propose(&raise).await?;
+        if core.with_state(State::feature_level) >= level {
+            return Ok(level);
+        }
+    }
 }

@@ -273,3 +273,28 @@ async fn cluster_commands_manage_members() {
     let status = run_json(&second, "cluster status").await;
     assert_eq!(status["members"].as_array().unwrap().len(), 2);
 }
+
+#[tokio::test]
+async fn cluster_upgrade_keeps_chosen_settings() {
+    let node = ada_and_grace().await;
+    let line = "namespace configure default --devices-inherit false --propose";
+    let proposed = run_json(&node, line).await;
+    let line = format!("changes approve {}", proposed["change_id"].as_str().unwrap());
+    run_as(&node, "grace", &line, 0).await;
+    run_text(&node, "purpose put marketing.email --deciding-type none --yes").await;
+    for line in ["cluster upgrade --dry-run", "cluster upgrade"] {
+        let upgraded = run_json(&node, line).await;
+        assert_eq!((&upgraded["changes"], &upgraded["settings"]), (&json!([]), &json!([])));
+    }
+}
+
+#[tokio::test]
+async fn cluster_upgrade_proposes_a_missing_deciding_type_once() {
+    let node = ada_and_grace().await;
+    run_text(&node, "purpose remove marketing.sms").await;
+    run_text(&node, "purpose put marketing.sms --default-deny").await;
+    assert_contains(&run_text(&node, "cluster upgrade --dry-run").await, &["would propose"]);
+    assert_contains(&run_text(&node, "cluster upgrade").await, &["refrain changes approve"]);
+    assert_contains(&run_text(&node, "cluster upgrade").await, &["awaits approval"]);
+    assert_eq!(run_json(&node, "changes list").await["changes"].as_array().unwrap().len(), 1);
+}
