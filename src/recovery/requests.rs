@@ -16,11 +16,13 @@ pub fn row(tokens: &[SubjectToken], purposes: &[PurposeName], at: Option<Millis>
 }
 
 /// Sends an opt-out with a new request ID, because the original one could be rejected as too old.
+/// Unless the opt-out has its own date, it counts from `at`.
 pub async fn replay_in(
     client: &Client,
     body: &Body,
     namespace: &Namespace,
     tokens: &[SubjectToken],
+    at: Millis,
 ) -> Result<Vec<String>, Error> {
     let set = match body {
         Body::SetPreference(set) => set,
@@ -37,7 +39,7 @@ pub async fn replay_in(
         _ => return Ok(Vec::new()),
     };
     // The cluster rejects a time from a fast clock.
-    let requested_at = Some(set.request_id.timestamp()).filter(|at| *at < SystemClock.now());
+    let requested_at = (at < SystemClock.now()).then_some(at);
     let request = |purposes| SetOptOutRequest {
         namespace: namespace.to_string(),
         identifiers: identifiers(tokens),

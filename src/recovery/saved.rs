@@ -262,7 +262,7 @@ impl Cluster<'_> {
         let has_opted_in = others.iter().any(|record| record.stated_at > at);
         let purposes = match body {
             _ if !has_opted_in => {
-                let sent = replay_in(self.client, body, namespace, &tokens);
+                let sent = replay_in(self.client, body, namespace, &tokens, at);
                 return sent.await.map(Outcome::from);
             }
             Body::SetPreference(set) => set.denied.clone(),

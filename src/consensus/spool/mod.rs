@@ -18,7 +18,7 @@ pub(crate) mod replay;
 pub(crate) mod resend;
 pub(crate) mod salvage;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,6 +46,8 @@ const HEADER: Envelope = Envelope { kind: b"RFKO", format: 1 };
 const HEADER_BYTES: usize = 10;
 /// The size of the length and checksum that precede each proposal.
 const RECORD_HEADER_BYTES: usize = 8;
+/// The number of superseded records at which the file is rewritten without them.
+const MAX_SUPERSEDED: usize = 1_024;
 
 /// The spool file and an in-memory copy of its records.
 pub struct Spool {
@@ -63,9 +65,11 @@ struct Content {
     /// The encoded proposals, in replay order.
     proposals: VecDeque<Bytes>,
     bytes: usize,
-    /// Deduplication keys of the proposals whose replay has not started. A new proposal with one of
-    /// these keys is a duplicate and is not stored.
-    dedup_keys: HashSet<[u8; 32]>,
+    /// The proposals whose replay has not started, by deduplication key. A new proposal with one of
+    /// these keys is a duplicate.
+    dedup_keys: HashMap<[u8; 32], Bytes>,
+    /// The number of records in the file that a later duplicate has replaced in `proposals`.
+    superseded: usize,
     /// Whether the file must be rewritten before the next append.
     needs_rewrite: bool,
     /// The contents of a damaged spool file. They must be copied to [`DAMAGED_FILE`] before the
@@ -117,29 +121,27 @@ impl Spool {
 
     /// Durably appends an opt-out. Returns false, without storing it, if the spool is full.
     ///
+    /// A duplicate with an arrival time replaces the earlier opt-out, because the person may have
+    /// opted in between the two. Other duplicates are dropped.
+    ///
     /// After an error, the opt-out may or may not have been stored.
     pub fn append(&self, proposal: &Proposal) -> io::Result<bool> {
         let (key, encoded) = (dedup_key(proposal), proposal.encode());
         let mut content = self.content();
-        if content.dedup_keys.contains(&key) {
+        if let Some(earlier) = content.dedup_keys.get(&key).cloned() {
+            if matches!(&proposal.body, Body::SetPreference(set) if set.arrived_at.is_some()) {
+                content.supersede(&earlier, encoded.clone());
+                content.dedup_keys.insert(key, encoded.clone());
+                content.persist(&*self.files, &encoded)?;
+            }
             return Ok(true);
         }
         if !content.has_space(encoded.len()) {
             return Ok(false);
         }
-        let appended = record(&encoded);
-        content.push(encoded);
-        let written = if content.needs_rewrite {
-            content.replace_file(&*self.files)
-        } else {
-            self.files.append_durably(Path::new(SPOOL_FILE), &appended)
-        };
-        if let Err(error) = written {
-            content.pop_last();
-            content.needs_rewrite = true;
-            return Err(error);
-        }
-        content.dedup_keys.insert(key);
+        content.push(encoded.clone());
+        content.persist(&*self.files, &encoded).inspect_err(|_| content.pop_last())?;
+        content.dedup_keys.insert(key, encoded);
         self.publish_status(&content);
         Ok(true)
     }
@@ -244,6 +246,25 @@ impl Content {
         self.bytes -= last.map_or(0, |encoded| encoded.len());
     }
 
+    fn supersede(&mut self, earlier: &Bytes, later: Bytes) {
+        if let Some(stored) = self.proposals.iter_mut().rfind(|stored| *stored == earlier) {
+            self.bytes = self.bytes + later.len() - stored.len();
+            *stored = later;
+        }
+        self.superseded += 1;
+        self.needs_rewrite |= self.superseded >= MAX_SUPERSEDED;
+    }
+
+    /// Writes a proposal that has just been added to `proposals`.
+    fn persist(&mut self, files: &dyn Files, encoded: &[u8]) -> io::Result<()> {
+        if self.needs_rewrite {
+            return self.replace_file(files);
+        }
+        let written = files.append_durably(Path::new(SPOOL_FILE), &record(encoded));
+        self.needs_rewrite = written.is_err();
+        written
+    }
+
     fn replace_file(&mut self, files: &dyn Files) -> io::Result<()> {
         if let Some(damaged) = &self.uncopied {
             files.write_durably(Path::new(DAMAGED_FILE), damaged)?;
@@ -255,16 +276,19 @@ impl Content {
         }
         let written = files.write_durably(Path::new(SPOOL_FILE), &bytes);
         self.needs_rewrite = written.is_err();
+        self.superseded = 0;
         written
     }
 }
 
-/// Returns a hash of the proposal without its request ID, which identifies duplicate opt-outs.
+/// Returns a hash of the proposal without its request ID and the value of its arrival time, which
+/// identifies duplicate opt-outs.
 fn dedup_key(proposal: &Proposal) -> [u8; 32] {
     let request_id = RequestId::new(Millis(0), [0; 10]);
     let body = match proposal.body.preference_write() {
         Some(PreferenceWrite::Set(set)) => {
-            Body::SetPreference(SetPreference { request_id, ..set.clone() })
+            let arrived_at = set.arrived_at.map(|_| Millis(0));
+            Body::SetPreference(SetPreference { request_id, arrived_at, ..set.clone() })
         }
         Some(PreferenceWrite::Signal(report)) => {
             Body::ReportSignal(ReportSignal { request_id, ..report.clone() })

@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream};
 use openraft::EntryPayload;
 use refrain_base::off_thread;
 use refrain_domain::{
-    Body, Command, KeyFingerprint, PreferenceWrite, Proposal, PurposeName, RejectionKind,
+    Body, Command, KeyFingerprint, Millis, PreferenceWrite, Proposal, PurposeName, RejectionKind,
     ReportSignal, SetPreference, State,
 };
 use refrain_storage::log::Log;
@@ -21,7 +21,8 @@ use crate::{
     core::Core,
     errors::{Unavailable, WriteError},
     limits::{
-        APPEND_BYTES, SPOOL_REPLAY_BATCH_SIZE, SPOOL_REPLAY_CONCURRENCY, SPOOL_REPLAY_TIMEOUT,
+        APPEND_BYTES, MAX_ID_CLOCK_SKEW_MS, SPOOL_REPLAY_BATCH_SIZE, SPOOL_REPLAY_CONCURRENCY,
+        SPOOL_REPLAY_TIMEOUT,
     },
     raft::types::{EncodedCommand, from_stored},
     spool::Spool,
@@ -32,9 +33,17 @@ const FIRST_ENTRIES: u64 = 64;
 
 impl Core {
     /// Durably spools an opt-out that could not be committed, to be replayed later.
-    pub async fn spool_opt_out(&self, proposal: Proposal) -> Result<(), WriteError> {
+    pub async fn spool_opt_out(&self, mut proposal: Proposal) -> Result<(), WriteError> {
         self.ensure_replayable().map_err(WriteError::not_applied)?;
         self.syncs.ensure_progress().map_err(WriteError::not_applied)?;
+        if let Body::SetPreference(set) = &mut proposal.body {
+            // A clock that is behind the log could date the opt-out before an earlier consent.
+            // Without a time, the opt-out counts from its replay.
+            let now = self.time_for_ids();
+            let log_time = self.with_state(State::log_time);
+            let is_plausible = now.0.saturating_add(MAX_ID_CLOCK_SKEW_MS) >= log_time.0;
+            set.arrived_at = is_plausible.then(|| now.max(log_time).min(Millis::MAX));
+        }
         let (spool, sync) = (self.spool.clone(), self.syncs.begin());
         let append = move || {
             let _sync = sync;
@@ -79,9 +88,15 @@ impl Core {
 
     /// Replays a spooled opt-out. Returns true if the opt-out was committed or permanently
     /// rejected, and false if it must be retried.
-    async fn replay_opt_out(&self, proposal: Proposal) -> bool {
-        if self.read(Instant::now() + SPOOL_REPLAY_TIMEOUT).await.is_err() {
+    async fn replay_opt_out(&self, mut proposal: Proposal) -> bool {
+        let Ok(cluster_time) = self.read(Instant::now() + SPOOL_REPLAY_TIMEOUT).await else {
             return false;
+        };
+        // If this node's clock is slow, the arrival time is too early by the same amount.
+        if let Body::SetPreference(SetPreference { arrived_at: Some(at), .. }) = &mut proposal.body
+        {
+            let lag = cluster_time.0.saturating_sub(self.now().0);
+            *at = Millis(at.0.saturating_add(lag)).min(cluster_time);
         }
         // The original write may have been committed even though this node got no response. If so,
         // do not replay the opt-out, because replaying it could undo a later opt-in.

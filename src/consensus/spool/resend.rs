@@ -73,12 +73,13 @@ impl Core {
     }
 }
 
-/// Extracts the opt-outs from a command as new requests, dropping any opt-ins.
+/// Extracts the opt-outs from a command as new requests that keep their times. Drops any opt-ins.
 pub fn opt_outs(command: &Command, mut new_request_id: impl FnMut() -> RequestId) -> Vec<Body> {
     match command.body.preference_write() {
         Some(PreferenceWrite::Set(set)) if set.has_opt_out() => {
             vec![Body::SetPreference(SetPreference {
                 request_id: new_request_id(),
+                arrived_at: set.arrived_at.or(Some(command.received_at)),
                 opt_in: Vec::new(),
                 evidence: None,
                 min_revision: 0,
@@ -97,13 +98,15 @@ pub fn opt_outs(command: &Command, mut new_request_id: impl FnMut() -> RequestId
         Some(PreferenceWrite::Append(_)) => vec![command.body.clone()],
         Some(PreferenceWrite::Import(chunk)) => {
             let rows = chunk.rows.iter().filter_map(|row| match row {
-                ImportRow::OptOut { tokens, purposes, children, .. } => {
-                    Some((tokens, purposes, children))
+                ImportRow::OptOut { tokens, purposes, children, expressed_at, .. } => {
+                    Some((tokens, purposes, children, *expressed_at))
                 }
                 ImportRow::Refused => None,
             });
-            rows.map(|(tokens, purposes, children)| {
+            rows.map(|(tokens, purposes, children, expressed_at)| {
                 Body::SetPreference(SetPreference {
+                    expressed_at: expressed_at.map(|at| at.min(command.received_at)),
+                    arrived_at: Some(command.received_at),
                     children: children.clone(),
                     ..SetPreference::new_opt_out(
                         new_request_id(),

@@ -101,6 +101,38 @@ fn duplicates_are_dropped_until_replay_starts() {
 }
 
 #[test]
+fn duplicate_keeps_latest_arrival_without_filling_spool() {
+    let arrived_at = |at: usize| {
+        let mut proposal = opt_out(1);
+        if let Body::SetPreference(set) = &mut proposal.body {
+            set.arrived_at = Some(Millis(at as u64));
+        }
+        proposal
+    };
+    let files = MemoryFiles::new();
+    let spool = open(&files);
+    let last = MAX_SUPERSEDED + 1;
+    for at in 0..=last {
+        assert!(spool.append(&arrived_at(at)).unwrap());
+    }
+    assert_eq!(spool.next_batch(usize::MAX), [arrived_at(last)]);
+    assert_eq!(open(&files).next_batch(usize::MAX), [arrived_at(last - 1), arrived_at(last)]);
+}
+
+#[test]
+fn resent_opt_out_keeps_first_arrival() {
+    let resend = |body: Body, at: u64| {
+        let event_id = refrain_domain::EventId::new(Millis(at), [0; 10]);
+        let command = Proposal::internal(body).into_command(Millis(at), event_id);
+        resend::opt_outs(&command, || RequestId::new(Millis(9), [0; 10])).remove(0)
+    };
+    let Body::SetPreference(set) = resend(resend(opt_out(1).body, 5), 7) else {
+        panic!("expected an opt-out");
+    };
+    assert_eq!(set.arrived_at, Some(Millis(5)));
+}
+
+#[test]
 fn torn_tail_is_truncated_without_losing_earlier_records() {
     let two = bytes(&disk_with(&[1, 2]));
     let three = bytes(&disk_with(&[1, 2, 3]));

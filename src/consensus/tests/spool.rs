@@ -67,6 +67,36 @@ async fn spooled_opt_outs_survive_crash_and_are_replayed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replay_keeps_opt_in_given_meanwhile() {
+    let mut nodes = cluster(3).await;
+    nodes[0].write(1).await.unwrap();
+    let last = nodes.pop().unwrap();
+    let mut stopped = Vec::new();
+    for node in nodes {
+        stopped.push(node.stop().await);
+    }
+    let mut health = last.consensus.health();
+    let alone =
+        timeout(TIMEOUT, health.wait_for(|health| !health.ready && health.accepts_opt_outs));
+    alone.await.expect("node did not start spooling opt-outs").unwrap();
+    for subject in [2, 3] {
+        last.consensus.spool_opt_out(opt_out(subject)).await.unwrap();
+    }
+    let (last_peer, last_log, last_files) = last.stop().await;
+
+    let mut restarted = Vec::new();
+    for (peer, log, files) in stopped {
+        restarted.push(Node::start_on(&peer, log, files, 7, 64 << 20).await);
+    }
+    restarted[0].ready().await;
+    opt_in(&restarted[0], 2).await;
+    let last = Node::start_on(&last_peer, last_log, last_files, 7, 64 << 20).await;
+    wait_for_replay(&last).await;
+    assert_eq!(last.decide(2).await, Ok(Decision::Allow));
+    assert_eq!(last.decide(3).await, Ok(Decision::Deny));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replaying_committed_opt_out_has_no_effect() {
     let node = cluster(1).await.remove(0);
     // Simulate a write that was committed but whose response was lost.
