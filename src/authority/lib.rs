@@ -423,11 +423,14 @@ impl Authority {
     /// Every write that was acknowledged before the arrival has an earlier timestamp, even if this
     /// node's clock is wrong. Writes from during a wait of more than [`limits::UNCAPPED_WAIT`] do
     /// not. After such a wait, neither does a write that a former leader dated in the future.
+    ///
+    /// A request that is read right after a pause of the process has waited since the pause began.
     pub async fn linearizable_time(
         &self,
         arrived_at: Instant,
         deadline: Instant,
     ) -> Result<Millis, Unavailable> {
+        let arrived_at = refrain_base::pauses::earliest_arrival(arrived_at);
         self.consensus.read(deadline).await?;
         let Millis(log_time) = self.consensus.with_state(State::log_time);
         let Millis(now) = self.time_for_ids();

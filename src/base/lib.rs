@@ -8,6 +8,7 @@ mod ids;
 pub mod limits;
 mod off_thread;
 mod pacer;
+pub mod pauses;
 mod poison;
 pub mod purpose_tree;
 #[doc(hidden)]

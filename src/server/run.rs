@@ -47,6 +47,7 @@ async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()>
     // startup.
     let (mut stop, reload) = ShutdownSignals::new().context("cannot install signal handlers")?;
     raise_file_limit();
+    refrain_base::pauses::watch().context("cannot start a thread")?;
     let clients = listen("clients", "--listen", config.listen).await?;
     let loading = super::loading::serve_probes(clients.try_clone()?, &config)?;
     let client_listener = Listener::from_std(clients)?;

@@ -6,7 +6,7 @@ mod calls;
 use calls::Calls;
 use refrain::client::{Client, identifier};
 use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
-use test_support::{Cluster, binary};
+use test_support::{Cluster, binary, expect};
 
 use crate::upgrade::previous;
 
@@ -93,4 +93,35 @@ async fn client_survives_rolling_upgrade_and_downgrade() {
         restart_all(&mut cluster, &calls).await;
     }
     calls.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn opt_in_waiting_in_paused_node_keeps_newer_opt_out() {
+    use rustix::process::{Signal, kill_process};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let cluster = Cluster::start(3, &[]).await;
+    let index = cluster.leader().await;
+    let (leader, follower) = (&cluster.nodes[index], &cluster.nodes[(index + 1) % 3]);
+    let body = serde_json::json!({
+        "identifiers": [{ "type": "email", "value": "ada@example.com" }],
+        "preferences": { "sale": "in" },
+        "evidence": { "statement": "ticked the box" },
+    })
+    .to_string();
+    let request = format!(
+        "PATCH /v1/default/preferences HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
+         content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = tokio::net::TcpStream::connect(&follower.client).await.unwrap();
+    follower.pause();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+    expect(&leader.run(&["opt-out", "--email", "ada@example.com", "--purpose", "sale"]), 0);
+    kill_process(follower.pid().unwrap(), Signal::CONT).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    assert!(response.contains("OPTED_OUT_SINCE"), "{response}");
+    expect(&leader.run(&["check", "--email", "ada@example.com", "--purpose", "sale"]), 3);
 }
