@@ -42,6 +42,38 @@ pub fn parse_since(text: &str) -> Result<Timestamp, String> {
     })
 }
 
+/// The time of a person's choice, which may be only a date.
+#[derive(Debug, Clone, Copy)]
+pub struct ChoiceTime {
+    /// The time, or the start of the day.
+    pub earliest: Timestamp,
+    is_date: bool,
+}
+
+impl ChoiceTime {
+    /// Accepts the same formats as [`parse_since`].
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let is_date = clock::moment(&format!("{text}T00:00:00Z")).is_some();
+        Ok(Self { earliest: parse_since(text)?, is_date })
+    }
+
+    /// Returns the time, or the end of the day. Returns `None` for today, so that the cluster's
+    /// clock decides.
+    pub fn latest(self) -> Option<Timestamp> {
+        self.latest_at(SystemClock.now())
+    }
+
+    fn latest_at(self, now: Millis) -> Option<Timestamp> {
+        match Millis::from_timestamp(&self.earliest) {
+            Some(start) if self.is_date && start <= now => {
+                let end = Millis(start.0 + clock::DAY_MS - 1);
+                (end < now).then(|| end.timestamp())
+            }
+            _ => Some(self.earliest),
+        }
+    }
+}
+
 fn parse_past_time(text: &str, now: Millis) -> Option<Timestamp> {
     if let Some(ago) = clock::duration_ms(text, &["s", "m", "h", "d", "w"]) {
         let at = now.0.checked_sub(ago)?;
@@ -71,6 +103,16 @@ mod tests {
         assert_eq!(seconds("1h"), Some(1_800_000_000 - 3_600));
         assert_eq!(seconds("90m"), Some(1_800_000_000 - 5_400));
         assert_eq!(seconds("7d"), Some(1_800_000_000 - 7 * 86_400));
+    }
+
+    #[test]
+    fn latest_time_of_date_is_end_of_day() {
+        let latest =
+            |text| ChoiceTime::parse(text).unwrap().latest_at(NOW).map(|at| at.to_string());
+        assert_eq!(latest("2027-01-14").unwrap(), "2027-01-14T23:59:59.999Z");
+        assert_eq!(latest("2027-01-14T00:00:00Z").unwrap(), "2027-01-14T00:00:00Z");
+        assert_eq!(latest("2027-01-15"), None);
+        assert_eq!(latest("2027-01-16").unwrap(), "2027-01-16T00:00:00Z");
     }
 
     #[test]

@@ -12,6 +12,9 @@ impl Client {
     ///
     /// Retries are idempotent because every attempt carries the same `request_id`. If the field is
     /// empty, the client generates an ID.
+    ///
+    /// If the opt-out has waited in a queue, set `expressed_at`, so that it does not cancel a newer
+    /// consent.
     pub async fn opt_out(
         &self,
         mut request: v1::SetOptOutRequest,

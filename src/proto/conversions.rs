@@ -38,6 +38,6 @@ macro_rules! impl_from_preferences_response {
 }
 
 impl_from_preferences_response!(
-    SetOptOutResponse {},
+    SetOptOutResponse { outranked_purposes },
     SetOptInResponse { confirmation_path, remaining_opt_outs }
 );

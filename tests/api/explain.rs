@@ -228,12 +228,13 @@ async fn agent_of_one_brand_looks_people_up_there() {
 }
 
 #[tokio::test]
-async fn consent_after_a_backdated_letter_is_not_called_older() {
+async fn console_reports_consent_that_is_newer_than_letter() {
     let node = Node::start().await;
     set(&node, LOCAL, &["email"], json!({ "sale": "in" })).await;
     let form = format!("{ADA}&purpose=sale&channel=LETTER&requested_on=2020-01-01");
     let page = Browser::new(&node).post("/console/person/opt-out", &form).await;
-    page.assert_contains("follows that request, but precedes its recording");
+    page.assert_contains("A consent that is newer than this opt-out still allows sale");
+    assert!(!page.body.contains("now in effect"), "{}", page.body);
 }
 
 #[tokio::test]

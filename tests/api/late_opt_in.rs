@@ -119,17 +119,35 @@ async fn backdated_opt_in_revokes_only_older_opt_outs() {
     let done = set(Some(now.to_string())).await.ok();
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Allow);
 
-    // On an opt-out, `expressed_at` is recorded but does not affect the outcome.
+    // On an opt-out, `expressed_at` keeps it from canceling the newer consent.
     let out = SetOptOutRequest {
         expressed_at: Some(prost_types::Timestamp { seconds: 1_580_472_000, nanos: 0 }),
         ..opt_out(ADA, "sale")
     };
     let out = node.preferences().set_opt_out(out).await;
-    assert!(out.expect("opt out").into_inner().changed);
-    assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
+    assert_eq!(out.expect("opt out").into_inner().outranked_purposes, ["sale"]);
+    assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Allow);
     let history = format!("/v1/default/subjects/{}/events", lookups::token(&node, ADA).await);
     let events = http::get(&node, &history).await.ok()["events"].clone();
     assert_eq!(events[0]["expressed_at"], "2020-01-31T12:00:00Z");
+    assert_eq!(events[0]["is_backdated"], true);
     assert_eq!(events[1]["id"], done["event_id"]);
     assert!(events[1]["expressed_at"].is_string(), "{events}");
+}
+
+#[tokio::test]
+async fn dated_opt_out_in_batch_reports_outranked_descendant() {
+    let node = Node::start().await;
+    node.preferences().set_opt_in(opt_in(ADA, "marketing.email")).await.expect("opt in");
+    let change = json!({
+        "identifiers": [lookups::email(ADA)],
+        "preferences": { "marketing": "out" },
+        "expressed_at": "2020-01-31T12:00:00Z",
+    });
+    let batch = json!({ "items": [{ "change": change }] });
+    let response = http::json(&node, "POST", "/v1/default/batch-write", &batch).await.ok();
+    let outranked = &response["results"][0]["change"]["outranked_purposes"];
+    assert_eq!(*outranked, json!(["marketing.email"]), "{response}");
+    assert_eq!(node.check(ADA, "marketing.email").await.decision(), Decision::Allow);
+    assert_eq!(node.check(ADA, "marketing.sms").await.decision(), Decision::Deny);
 }

@@ -205,3 +205,20 @@ async fn explanation_mentions_that_an_erased_number_may_be_shared() {
         family.run("root", &format!("check --explain {EMAIL} {NUMBER} {NEWS}")).await;
     assert!(text.contains("even if the erasure was for someone else who used it"), "{text}");
 }
+
+#[tokio::test]
+async fn opt_out_with_date_cancels_consent_of_same_day() {
+    let family = Family::start().await;
+    family
+        .cli(&format!("opt-in {EMAIL} {NEWS} --evidence form --said-at 2025-03-05T18:00:00Z"))
+        .await;
+    let earlier = format!("opt-out {EMAIL} {NEWS} --said-at 2025-03-04");
+    assert_eq!(
+        family.json("root", &earlier).await["outranked_purposes"],
+        json!(["marketing.email"])
+    );
+    assert!(family.allows(EMAIL).await);
+    let same_day = format!("opt-out {EMAIL} {NEWS} --said-at 2025-03-05");
+    assert_eq!(family.json("root", &same_day).await.get("outranked_purposes"), None);
+    assert!(!family.allows(EMAIL).await);
+}

@@ -1,10 +1,10 @@
-//! Tells the caller of a write what it did not achieve: opt-outs that remain, and identifiers that
-//! were not linked because of their marks.
+//! Tells the caller of a write what it did not achieve: opt-outs that remain or are outranked,
+//! missing consents, and identifiers that were not linked because of their marks.
 
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{
-    IdentifierType, Mark, Millis, MistakeKind, Namespace, PurposeName, Revision, State,
-    SubjectToken, TypeRules,
+    DecisionQuery, IdentifierType, Mark, Millis, MistakeKind, Namespace, PurposeName, Reason,
+    Rejection, Revision, ServiceName, State, SubjectToken, TypeRules,
 };
 use refrain_proto::v1::{IdentifierWarning, RemainingOptOut};
 
@@ -20,6 +20,69 @@ impl Api {
         purposes: &[PurposeName],
         revision: Revision,
     ) -> Vec<RemainingOptOut> {
+        self.read_after_write(call, namespace, purposes, revision, |state, is_wanted, at| {
+            state.remaining_opt_outs(namespace, tokens, is_wanted, at)
+        })
+        .await
+    }
+
+    /// Returns the purposes whose consent the person has and needs, but a linked address lacks.
+    pub(super) async fn missing_consents(
+        &self,
+        call: &Call,
+        (namespace, tokens): (&Namespace, &[SubjectToken]),
+        revision: Revision,
+    ) -> Vec<String> {
+        let all = [PurposeName::root()];
+        self.read_after_write(call, namespace, &all, revision, |state, is_wanted, at| {
+            let missing = state.missing_consents(namespace, tokens, is_wanted, at)?;
+            Ok(missing.iter().map(ToString::to_string).collect())
+        })
+        .await
+    }
+
+    /// Returns the purposes and descendants of an opt-out that a newer consent still allows. Omits
+    /// those that the same request opted in to.
+    pub(super) async fn outranked_purposes(
+        &self,
+        call: &Call,
+        (namespace, tokens): (&Namespace, &[SubjectToken]),
+        (opt_out, opt_in): (&[PurposeName], &[PurposeName]),
+        revision: Revision,
+    ) -> Vec<String> {
+        self.read_after_write(call, namespace, opt_out, revision, |state, is_wanted, at| {
+            let registry = state.registry();
+            let is_outranked = |purpose: &&PurposeName| {
+                let query = DecisionQuery {
+                    namespace,
+                    tokens,
+                    purpose,
+                    service: &ServiceName::none(),
+                    schema_version: registry.schema_version(),
+                    min_revision: 0,
+                    at,
+                    region: None,
+                };
+                is_wanted(purpose)
+                    && !opt_in.iter().any(|chosen| registry.is_within(purpose, chosen))
+                    && state.decide(&query).is_ok_and(|verdict| verdict.reason == Reason::OptedIn)
+            };
+            let names = registry.purposes().map(|purpose| &purpose.name).filter(is_outranked);
+            Ok(names.take(limits::MAX_PURPOSES_PER_REQUEST).map(ToString::to_string).collect())
+        })
+        .await
+    }
+
+    /// Runs `read` on a state that includes the write at `revision`. Its filter accepts `purposes`
+    /// and their descendants, as far as the caller may check them.
+    async fn read_after_write<T>(
+        &self,
+        call: &Call,
+        namespace: &Namespace,
+        purposes: &[PurposeName],
+        revision: Revision,
+        read: impl Fn(&State, &dyn Fn(&PurposeName) -> bool, Millis) -> Result<Vec<T>, Rejection>,
+    ) -> Vec<T> {
         let caller = &call.caller;
         if caller.authorize_namespace(&[Permission::Check], namespace).is_err() {
             return Vec::new();
@@ -32,21 +95,21 @@ impl Api {
                 purposes.iter().any(|changed| registry.is_within(name, changed))
                     && caller.authorize(&needed.into(), Some(registry)).is_ok()
             };
-            state.remaining_opt_outs(namespace, tokens, &is_wanted, at)
+            read(state, &is_wanted, at)
         };
         let now = self.parts().clock.now();
         let local = self
             .authority()
             .with_local_state(|state| (state.revision() >= revision).then(|| query(state, now)));
-        let remaining = if let Some(remaining) = local {
-            remaining.map_err(Into::into)
+        let found = if let Some(found) = local {
+            found.map_err(Into::into)
         } else {
             let requirement = Requirement::within(Permission::Check, namespace, AccessScope::Any);
             self.read(call, requirement, query).await
         };
         // The write is committed, so a failed read must not fail the call.
-        remaining.unwrap_or_else(|failure| {
-            tracing::debug!(?failure, "cannot read the opt-outs that remain after a write");
+        found.unwrap_or_else(|failure| {
+            tracing::debug!(?failure, "cannot read the decisions after a write");
             Vec::new()
         })
     }

@@ -80,6 +80,9 @@ impl Api {
         let remaining = self.remaining_opt_outs(call, (namespace, &link.tokens), &all, revision);
         Ok(LinkIdentifiersResponse {
             remaining_opt_outs: remaining.await,
+            missing_consents: self
+                .missing_consents(call, (namespace, &link.tokens), revision)
+                .await,
             event_id: convert::responses::event_id(event_id),
             revision,
             changed: event_id.is_some(),

@@ -6,7 +6,7 @@ use futures::TryFutureExt as _;
 use refrain_auth::Permission;
 use refrain_authority::AckLevel;
 use refrain_domain::{
-    Access, Channel, CommandOutcome, Namespace, Rejection, ServiceName, SetPreference,
+    Access, Channel, CommandOutcome, Millis, Namespace, Rejection, ServiceName, SetPreference,
 };
 use refrain_proto::v1::{
     Evidence, Identifier, IdentifierWarning, SetOptInRequest, SetOptInResponse, SetOptOutRequest,
@@ -184,8 +184,10 @@ impl Api {
             channel,
         };
         self.warn_of_marks(namespace, set.recorded_tokens(), &mut warnings);
-        let consenting =
-            if opt_in.is_empty() { Vec::new() } else { set.recorded_tokens().to_vec() };
+        let may_be_outranked =
+            !opt_out.is_empty() && expressed_at.is_some_and(|at| self.is_old(at));
+        let needs_read = may_be_outranked || !opt_in.is_empty();
+        let recorded = if needs_read { set.recorded_tokens().to_vec() } else { Vec::new() };
         let written = self
             .write_preference(
                 call,
@@ -204,12 +206,23 @@ impl Api {
             request.receipt,
         );
         let mut response = response.await?;
+        let subject = (namespace, &recorded[..]);
         if !opt_in.is_empty() {
-            let remaining =
-                self.remaining_opt_outs(call, (namespace, &consenting), opt_in, response.revision);
+            let remaining = self.remaining_opt_outs(call, subject, opt_in, response.revision);
             response.remaining_opt_outs = Box::pin(remaining).await;
         }
+        if may_be_outranked {
+            let outranked =
+                self.outranked_purposes(call, subject, (opt_out, opt_in), response.revision);
+            response.outranked_purposes = Box::pin(outranked).await;
+        }
         Ok(SetPreferencesResponse { warnings, effective: !request.return_at_commit, ..response })
+    }
+
+    /// Returns whether `at` can be old enough to backdate an opt-out. That takes a minute by the
+    /// leader's clock, so half a minute leaves room for clock skew.
+    fn is_old(&self, at: Millis) -> bool {
+        at.0.saturating_add(30_000) < self.authority().time_for_ids().0
     }
 
     /// Returns the warnings for a change. Only an opt-in can be rejected for its types.
@@ -261,6 +274,7 @@ impl Api {
             confirmation_path: String::new(),
             warnings: Vec::new(),
             remaining_opt_outs: Vec::new(),
+            outranked_purposes: Vec::new(),
             committed: true,
             effective: true,
             joined_accounts: done.joined_accounts,

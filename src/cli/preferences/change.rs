@@ -81,10 +81,10 @@ pub struct ChangeArgs {
     /// Use this flag to record, for example, the date on a paper form. Accepts a timestamp
     /// (2026-01-31T12:00:00Z), a date (2026-01-31) or a duration before now (1h, 7d).
     ///
-    /// A backdated opt-in revokes only the opt-outs made before the given time. An opt-out always
-    /// takes effect at the current time, and reports use this flag as the date of the request.
-    #[arg(long, value_name = "TIME", value_parser = time::parse_since)]
-    said_at: Option<Timestamp>,
+    /// The choice counts from this time, so it does not cancel a newer one. A date means the end of
+    /// that day in UTC for an opt-out, and its start for an opt-in.
+    #[arg(long, value_name = "TIME", value_parser = time::ChoiceTime::parse)]
+    said_at: Option<time::ChoiceTime>,
 
     /// Region to record for the person: EU, a country such as DE, or a subdivision such as US-CA
     #[arg(long, value_name = "REGION", default_value = "")]
@@ -167,7 +167,8 @@ pub struct OptInArgs {
 impl OptOutArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         let receipt = self.change.receipt.clone();
-        let mut request = self.change.request(session)?;
+        let said_at = self.change.said_at.and_then(time::ChoiceTime::latest);
+        let mut request = self.change.request(said_at, session)?;
         if let Some(channel) = self.channel {
             request.set_signal(Signal::Operator);
             request.set_channel(channel);
@@ -175,12 +176,18 @@ impl OptOutArgs {
         }
         let purposes = request.purposes.clone();
         let response = session.client.opt_out(request).await?;
-        finish(response, "opted out of", &purposes, &[], receipt, session)
+        let is_in_effect = response.outranked_purposes.is_empty();
+        let action = if is_in_effect { "opted out of" } else { "recorded an earlier opt-out of" };
+        finish(response, action, &purposes, &[], receipt, session)
     }
 }
 
 impl ChangeArgs {
-    fn request(self, session: &Session) -> Result<SetOptOutRequest, CommandError> {
+    fn request(
+        self,
+        said_at: Option<Timestamp>,
+        session: &Session,
+    ) -> Result<SetOptOutRequest, CommandError> {
         let mut purposes = self.purpose;
         purposes.extend(self.all.then(|| "*".to_owned()));
         if purposes.is_empty() {
@@ -188,7 +195,7 @@ impl ChangeArgs {
             return Err(CommandError::usage(message));
         }
         let request_id = self.request.id(session);
-        if let Some(at) = self.said_at {
+        if let Some(at) = said_at {
             // A retry must send the same timestamp. In the suggested retry flags, replace a
             // relative value such as `7d` with the absolute time.
             session.set_retry_flags(format!("--said-at {at} --request-id {request_id}"));
@@ -204,7 +211,7 @@ impl ChangeArgs {
             service: self.caller.service,
             if_last_revision: self.if_last_revision,
             receipt: self.receipt.is_some(),
-            expressed_at: self.said_at,
+            expressed_at: said_at,
             region: self.region,
             ..SetOptOutRequest::default()
         })
@@ -219,7 +226,8 @@ impl OptInArgs {
             user_agent: self.user_agent,
         };
         let receipt = self.change.receipt.clone();
-        let change = self.change.request(session)?;
+        let said_at = self.change.said_at.map(|time| time.earliest);
+        let change = self.change.request(said_at, session)?;
         let purposes = change.purposes.clone();
         let request = SetOptInRequest {
             request_id: change.request_id,
@@ -281,6 +289,7 @@ impl OptInArgs {
             effective: response.effective,
             joined_accounts: response.joined_accounts,
             warnings: response.warnings,
+            outranked_purposes: Vec::new(),
         };
         let action = match &*self.list {
             "" => "opted in to".to_owned(),
@@ -348,7 +357,11 @@ fn finish(
     ];
     lines.extend(response.joined_accounts.then(|| JOINED_ACCOUNTS.to_owned()));
     lines.extend(labels::remaining_opt_outs(remaining));
+    lines.extend(labels::outranked_purposes(&response.outranked_purposes));
     let mut fields = without(json(&response), &["receipt_missing"]);
+    if response.outranked_purposes.is_empty() {
+        fields = without(fields, &["outranked_purposes"]);
+    }
     if !remaining.is_empty() {
         fields["remaining_opt_outs"] = remaining.iter().map(json).collect();
     }

@@ -133,7 +133,9 @@ impl IdentifiersCommand {
                 if response.joined_accounts {
                     text = format!("{text}\n{JOINED_ACCOUNTS}");
                 }
-                for sentence in labels::remaining_opt_outs(&response.remaining_opt_outs) {
+                let remaining = labels::remaining_opt_outs(&response.remaining_opt_outs);
+                let missing = labels::missing_consents(&response.missing_consents);
+                for sentence in remaining.into_iter().chain(missing) {
                     text = format!("{text}\n{sentence}");
                 }
                 session.output.show(text, json(&response))

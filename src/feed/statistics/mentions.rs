@@ -47,9 +47,10 @@ pub fn is_history(event: &Event) -> bool {
 
 impl Mentions {
     pub fn add(&mut self, event: &Event) {
-        // A history reaches an event only through a record. A backdated opt-in writes none for a
-        // token with a newer consent, and a released record is lost if its list's slot is reused.
-        let is_backdated = event.opted_in_at().is_some() && event.expressed_at.is_some();
+        // A history reaches an event only through a record. A backdated choice can write none for a
+        // token with a newer one, and a released record is lost if its list's slot is reused.
+        let is_backdated =
+            event.is_backdated || event.opted_in_at().is_some() && event.expressed_at.is_some();
         let may_be_unreachable =
             is_backdated && event.tokens.len() > 1 || event.kind == EventKind::Released;
         if is_history(event) && !may_be_unreachable {

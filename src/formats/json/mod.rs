@@ -65,6 +65,8 @@ pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
         field.name(),
         "warnings"
             | "remaining_opt_outs"
+            | "outranked_purposes"
+            | "missing_consents"
             | "bounce"
             | "deciding_type"
             | "denies_new_address"
@@ -97,6 +99,7 @@ pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
             | "Event.follows"
             | "Event.from_parent"
             | "Event.import_id"
+            | "Event.is_backdated"
             | "Event.linked"
             | "Event.list"
             | "Event.namespace"

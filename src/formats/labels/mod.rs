@@ -14,7 +14,8 @@ pub use explanation::{ExplainedCheck, identifier_noun};
 pub use purpose_change::{PurposeWarnings, purpose_warnings};
 pub use registry::{
     as_applied, change_effect, describe_default, describe_identifier, describe_pending,
-    purpose_annotations, remaining_opt_outs, settings, unseen_services,
+    missing_consents, outranked_purposes, purpose_annotations, remaining_opt_outs, settings,
+    unseen_services,
 };
 pub use values::{date_only, day, days, delay, group_digits, pluralize, rfc3339, size, utc_minute};
 

@@ -164,6 +164,28 @@ pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
     sentences.collect()
 }
 
+/// Describes the purposes for which a dated opt-out has no effect, if there are any.
+pub fn outranked_purposes(purposes: &[String]) -> Option<String> {
+    (!purposes.is_empty()).then(|| {
+        format!(
+            "A consent that is newer than this opt-out still allows {}. If the person wants to opt \
+             out now, record the opt-out without a date.",
+            purposes.join(", ")
+        )
+    })
+}
+
+/// Describes the consents that a linked address lacks, if there are any.
+pub fn missing_consents(purposes: &[String]) -> Option<String> {
+    (!purposes.is_empty()).then(|| {
+        format!(
+            "The person has consented to {}, but not for every address in this link. If the \
+             consent covers the new address, record an opt-in for it.",
+            purposes.join(", ")
+        )
+    })
+}
+
 /// Returns the warning for an override's unseen services, or `None` if there are none.
 pub fn unseen_services(services: &[String]) -> Option<String> {
     (!services.is_empty()).then(|| {

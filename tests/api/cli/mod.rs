@@ -327,9 +327,28 @@ async fn undated_opt_in_error_suggests_time_flag() {
     let (status, _, stderr) = run(&mut command_for(&node, &format!("{form} --said-at 0s"))).await;
     assert_eq!(status, 0, "{stderr}");
     let out = "opt-out --email ada@example.com --purpose sale --said-at 2020-01-31";
-    assert_eq!(run(&mut command_for(&node, out)).await.0, 0);
-    let denied = node.check("ada@example.com", "sale").await;
-    assert_eq!(denied.decision(), refrain::proto::v1::Decision::Deny);
+    let (status, text, stderr) = run(&mut command_for(&node, out)).await;
+    assert_eq!(status, 0, "{stderr}");
+    assert_contains(&text, &["recorded an earlier opt-out of sale", "still allows sale"]);
+    let allowed = node.check("ada@example.com", "sale").await;
+    assert_eq!(allowed.decision(), refrain::proto::v1::Decision::Allow);
+}
+
+#[tokio::test]
+async fn link_reports_consent_that_new_address_lacks() {
+    let node = Node::start().await;
+    let cli = async |line: &str| {
+        let (status, text, stderr) = run(&mut command_for(&node, line)).await;
+        assert_eq!(status, 0, "{line}: {stderr}");
+        text
+    };
+    cli("purpose put marketing.email --default-in EU=deny").await;
+    let person = "--id account:7 --email ada@example.com";
+    cli(&format!("opt-in {person} --purpose marketing.email --region DE --evidence form")).await;
+    let linked = cli(&format!("identifiers link {person} --id email:new@example.com")).await;
+    assert_contains(&linked, &["has consented to marketing.email, but not for every address"]);
+    let linked = cli("identifiers link --id account:8 --email bob@example.com").await;
+    assert!(!linked.contains("has consented"), "{linked}");
 }
 
 #[tokio::test]

@@ -360,6 +360,7 @@ impl PreferenceService for Api {
                 warnings: Vec::new(),
                 joined_accounts: false,
                 remaining_opt_outs: Vec::new(),
+                missing_consents: Vec::new(),
                 event_id,
                 revision,
                 changed,

@@ -113,12 +113,15 @@ pub fn opt_out_form(
     }
 }
 
-/// Returns the time of a request that was made on an earlier day, or `None` for today.
+/// Returns the end of the day on which a request was made, or `None` for today.
 fn requested_at(fields: &Fields, now: i64) -> Result<Option<Timestamp>, Input> {
     match parse_day(fields.get("requested_on"))? {
         // The user's local date can be up to 14 hours ahead of UTC.
         Some(day) if day.seconds > now + 14 * 3_600 || day.seconds < 0 => Err(Input::TimeInvalid),
-        day => Ok(day.filter(|day| day.seconds + DAY <= now)),
+        Some(day) if day.seconds + DAY <= now => {
+            Ok(Some(Timestamp { seconds: day.seconds + DAY - 1, nanos: 999_000_000 }))
+        }
+        Some(_) | None => Ok(None),
     }
 }
 
@@ -178,17 +181,20 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
         visitor.send(request).await
     };
     let notice = Notice::from_result(response.await, |response| {
+        let outranked = labels::outranked_purposes(&response.outranked_purposes);
         html! {
             p {
-                @if response.changed { "Opted out of " } @else { "Already opted out of " }
+                @if outranked.is_some() { "Recorded an earlier opt-out of " }
+                @else if response.changed { "Opted out of " } @else { "Already opted out of " }
                 @if purposes == ["*"] { "all non-essential purposes" }
                 @else { (Titles::new(&visitor).list(&purposes)) }
                 " for the " (kind_noun(&person.kind)) " " strong { (person.value) }
-                ". The opt-out is now in effect."
+                "." @if outranked.is_none() { " The opt-out is now in effect." }
                 @if fields.has("requested_on") {
                     " The request is dated " (fields.get("requested_on")) "."
                 }
             }
+            @if let Some(sentence) = &outranked { p { strong { (sentence) } } }
             (receipt_link(response.revision, response.receipt.as_ref()))
         }
     });

@@ -9,6 +9,7 @@ pub mod event_decisions;
 pub mod explain;
 pub mod last_word;
 pub mod merge;
+pub mod missing_consents;
 pub mod periods;
 pub mod precedence;
 pub mod query;
