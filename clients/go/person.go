@@ -26,6 +26,19 @@ type IdentifierLink struct {
 	Warnings       Warnings `json:"warnings"`
 	// RemainingOptOuts lists the purposes that are denied for the person after the link.
 	RemainingOptOuts *RemainingOptOuts `json:"remaining_opt_outs"`
+	// MissingConsents lists the purposes whose consent the person has, but a linked address lacks.
+	MissingConsents *PurposeList `json:"missing_consents"`
+}
+
+// PurposeList is held by pointer, which keeps [IdentifierLink] comparable.
+type PurposeList []string
+
+// List returns the purposes that the caller may check, or nil if there are none.
+func (p *PurposeList) List() []string {
+	if p == nil {
+		return nil
+	}
+	return *p
 }
 
 // RemainingOptOuts is held by pointer, which keeps [IdentifierLink] comparable.

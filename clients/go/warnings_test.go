@@ -103,3 +103,16 @@ func TestLinksLogTheirWarnings(t *testing.T) {
 	equal(t, err, nil)
 	equal(t, strings.Count(output.String(), "TYPE_UNKNOWN"), 2)
 }
+
+func TestWritesReportOutrankedPurposesAndMissingConsents(t *testing.T) {
+	client := fakeNode(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"event_id": "e", "revision": 1, "changed": true, "request_id": "r",
+			"outranked_purposes": ["sale"], "missing_consents": ["analytics"]}`)
+	})
+	change, err := client.OptOut(context.Background(), OptOutRequest{Person: ada, Purposes: []string{"sale"}})
+	equal(t, err, nil)
+	equal(t, fmt.Sprint(change.OutrankedPurposes.List()), "[sale]")
+	link, err := client.LinkIdentifiers(context.Background(), LinkIdentifiersRequest{Person: ada})
+	equal(t, err, nil)
+	equal(t, fmt.Sprint(link.MissingConsents.List()), "[analytics]")
+}

@@ -43,7 +43,8 @@ type WriteOptions struct {
 	RequestID string `json:"-"`
 	// IfLastRevision applies the write only if it equals the person's LastRevision.
 	IfLastRevision *uint64 `json:"-"`
-	// ExpressedAt is the time at which the person made the choice.
+	// ExpressedAt is the time at which the person made the choice. The choice counts from this
+	// time, so set it if the write has waited in a queue.
 	ExpressedAt *time.Time `json:"expressed_at,omitempty"`
 	Region      string     `json:"region,omitempty"`
 	// Receipt requests a signed receipt.
@@ -63,6 +64,8 @@ type Change struct {
 	Warnings         Warnings        `json:"warnings"`
 	// RemainingOptOuts lists the opted-in purposes that an opt-out still denies.
 	RemainingOptOuts *RemainingOptOuts `json:"remaining_opt_outs"`
+	// OutrankedPurposes lists the opted-out purposes that a consent newer than ExpressedAt allows.
+	OutrankedPurposes *PurposeList `json:"outranked_purposes"`
 }
 
 func (c *Change) valid() bool { return c.EventID != "" && c.Revision > 0 }

@@ -50,7 +50,7 @@ export interface WriteOptions extends CallOptions {
 export interface OptOutOptions extends WriteOptions {
   /** Applies the write only if this is the person's `lastRevision`. */
   ifLastRevision?: number;
-  /** The time at which the person made the choice. */
+  /** The time from which the choice counts. Set it if the write has waited in a queue. */
   expressedAt?: Date;
   region?: string;
   /** Requests a signed receipt. */
@@ -110,6 +110,8 @@ export interface Change {
   confirmationPath?: string;
   /** The opted-in purposes that an opt-out still denies. Requires the `check` permission. */
   remainingOptOuts?: RemainingOptOut[];
+  /** The opted-out purposes that a consent newer than `expressedAt` allows. Requires `check`. */
+  outrankedPurposes?: string[];
   warnings?: IdentifierWarning[];
 }
 
@@ -146,6 +148,8 @@ export interface IdentifierLink {
   joinedAccounts?: boolean;
   /** The purposes that are denied for the person after the link. */
   remainingOptOuts?: RemainingOptOut[];
+  /** The purposes whose consent the person has, but a linked address lacks. Requires `check`. */
+  missingConsents?: string[];
   warnings?: IdentifierWarning[];
 }
 

@@ -44,7 +44,7 @@ class SetOptOutRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetOptOutResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "committed", "effective", "joined_accounts", "warnings")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "committed", "effective", "joined_accounts", "warnings", "outranked_purposes")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -56,6 +56,7 @@ class SetOptOutResponse(_message.Message):
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    OUTRANKED_PURPOSES_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -67,7 +68,8 @@ class SetOptOutResponse(_message.Message):
     effective: bool
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    outranked_purposes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., outranked_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Evidence(_message.Message):
     __slots__ = ("statement", "ip_address", "user_agent")
@@ -194,7 +196,7 @@ class SetPreferencesRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., opt_out: _Optional[_Iterable[str]] = ..., opt_in: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetPreferencesResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings", "remaining_opt_outs")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings", "remaining_opt_outs", "outranked_purposes")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -208,6 +210,7 @@ class SetPreferencesResponse(_message.Message):
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     REMAINING_OPT_OUTS_FIELD_NUMBER: _ClassVar[int]
+    OUTRANKED_PURPOSES_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -221,7 +224,8 @@ class SetPreferencesResponse(_message.Message):
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
     remaining_opt_outs: _containers.RepeatedCompositeFieldContainer[RemainingOptOut]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ...) -> None: ...
+    outranked_purposes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ..., outranked_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LinkIdentifiersRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers")
@@ -290,7 +294,7 @@ class BatchWriteError(_message.Message):
     def __init__(self, code: _Optional[int] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., outcome: _Optional[str] = ..., opted_out: _Optional[_Iterable[str]] = ..., recorded_identifiers: _Optional[_Iterable[int]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., retry_after_ms: _Optional[int] = ...) -> None: ...
 
 class LinkIdentifiersResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts", "warnings", "remaining_opt_outs")
+    __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts", "warnings", "remaining_opt_outs", "missing_consents")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -298,6 +302,7 @@ class LinkIdentifiersResponse(_message.Message):
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     REMAINING_OPT_OUTS_FIELD_NUMBER: _ClassVar[int]
+    MISSING_CONSENTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -305,7 +310,8 @@ class LinkIdentifiersResponse(_message.Message):
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
     remaining_opt_outs: _containers.RepeatedCompositeFieldContainer[RemainingOptOut]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ...) -> None: ...
+    missing_consents: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ..., missing_consents: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RemainingOptOut(_message.Message):
     __slots__ = ("purpose", "named", "outranked")

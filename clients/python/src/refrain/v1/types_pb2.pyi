@@ -38,6 +38,8 @@ class Derivation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DERIVATION_UNMARKED: _ClassVar[Derivation]
     DERIVATION_INHERITED_PART: _ClassVar[Derivation]
     DERIVATION_KEPT_PART: _ClassVar[Derivation]
+    DERIVATION_LIFTED: _ClassVar[Derivation]
+    DERIVATION_UNDONE: _ClassVar[Derivation]
 
 class Mark(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -74,6 +76,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_OVERRIDDEN: _ClassVar[Reason]
     REASON_UNCONFIRMED: _ClassVar[Reason]
     REASON_CONSENT_ENDED: _ClassVar[Reason]
+    REASON_BOUNCED: _ClassVar[Reason]
 
 class EventKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -163,6 +166,8 @@ DERIVATION_SHARED: Derivation
 DERIVATION_UNMARKED: Derivation
 DERIVATION_INHERITED_PART: Derivation
 DERIVATION_KEPT_PART: Derivation
+DERIVATION_LIFTED: Derivation
+DERIVATION_UNDONE: Derivation
 MARK_UNSPECIFIED: Mark
 MARK_PERSONAL: Mark
 MARK_PLACEHOLDER: Mark
@@ -187,6 +192,7 @@ REASON_ESSENTIAL: Reason
 REASON_OVERRIDDEN: Reason
 REASON_UNCONFIRMED: Reason
 REASON_CONSENT_ENDED: Reason
+REASON_BOUNCED: Reason
 EVENT_KIND_UNSPECIFIED: EventKind
 EVENT_KIND_CREATED: EventKind
 EVENT_KIND_OPT_OUT: EventKind
@@ -291,7 +297,7 @@ class EventToken(_message.Message):
     def __init__(self, type: _Optional[str] = ..., token: _Optional[str] = ..., previous_revision: _Optional[int] = ...) -> None: ...
 
 class Event(_message.Message):
-    __slots__ = ("id", "revision", "kind", "namespace", "tokens", "purposes", "signal", "principal", "received_at", "evidence_sha256", "opted_in_purposes", "change_id", "proposed_by", "lifted", "service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence", "expressed_at", "follows", "linked", "region", "valid_until", "consent_text", "decisions", "from_parent", "list", "import_id", "restored", "evidence_read", "override_terms", "schema_floor", "purpose_rule", "reason", "channel", "parent_namespace", "erasure", "removed_events", "derivation", "bounce")
+    __slots__ = ("id", "revision", "kind", "namespace", "tokens", "purposes", "signal", "principal", "received_at", "evidence_sha256", "opted_in_purposes", "change_id", "proposed_by", "lifted", "service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence", "expressed_at", "follows", "linked", "region", "valid_until", "consent_text", "decisions", "from_parent", "list", "import_id", "restored", "evidence_read", "override_terms", "schema_floor", "purpose_rule", "reason", "channel", "parent_namespace", "erasure", "removed_events", "derivation", "bounce", "is_backdated")
     ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -334,6 +340,7 @@ class Event(_message.Message):
     REMOVED_EVENTS_FIELD_NUMBER: _ClassVar[int]
     DERIVATION_FIELD_NUMBER: _ClassVar[int]
     BOUNCE_FIELD_NUMBER: _ClassVar[int]
+    IS_BACKDATED_FIELD_NUMBER: _ClassVar[int]
     id: str
     revision: int
     kind: EventKind
@@ -376,7 +383,8 @@ class Event(_message.Message):
     removed_events: int
     derivation: Derivation
     bounce: bool
-    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ..., derivation: _Optional[_Union[Derivation, str]] = ..., bounce: bool = ...) -> None: ...
+    is_backdated: bool
+    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ..., derivation: _Optional[_Union[Derivation, str]] = ..., bounce: bool = ..., is_backdated: bool = ...) -> None: ...
 
 class Erasure(_message.Message):
     __slots__ = ("is_first", "counts", "other_identifiers")
