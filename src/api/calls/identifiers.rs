@@ -5,7 +5,7 @@ use refrain_domain::{
     Access, Body, CommandOutcome, IdentifierRef, IdentifierType, LinkIdentifiers, Namespace,
     Placeholder, PurposeName, Rejection, ServiceName, SubjectToken,
 };
-use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
+use refrain_proto::v1::{Identifier, LinkIdentifiersRequest, LinkIdentifiersResponse};
 
 use crate::{
     Api, Call,
@@ -37,22 +37,36 @@ impl Api {
         let subject = RawSubject { namespace, identifiers, permissions, converted };
         let (call, deadline) = (&call, call.deadline.step());
         let written = self.with_converter(call, subject, deadline, |converter| async move {
-            let mut tokens = converter.write_tokens(identifiers)?;
+            let mut omitted = Vec::new();
+            let mut readable = None;
+            let mut tokens = converter.write_tokens(identifiers).or_else(|rejection| {
+                let tokenizer = converter.tokenizer();
+                let is_unreadable =
+                    |one: &&Identifier| tokenizer.is_unreadable_phone((*one).into());
+                if rejection.reason() != "IDENTIFIER_INVALID" {
+                    return Err(rejection);
+                }
+                omitted.extend(identifiers.iter().filter(is_unreadable).map(IdentifierRef::from));
+                let others = identifiers.iter().filter(|one| !is_unreadable(one));
+                let others = readable.insert(RawIdentifiers(others.cloned().collect()));
+                converter.write_tokens(others).map_err(|_| rejection)
+            })?;
             tokens.retain(|subject| subject.identifier_type != IdentifierType::PLACEHOLDER);
             let service = ServiceName::none();
             let has_too_few = SubjectToken::identifiers(&tokens).count() < identifiers.len().min(2);
             // A program that sends `null` has a bug, but a till passes on what the clerk has typed.
             let is_filler =
                 |one| IdentifierRef::from(one).placeholder() == Some(Placeholder::Filler);
-            if has_too_few && !identifiers.iter().any(is_filler) {
+            if has_too_few && omitted.is_empty() && !identifiers.iter().any(is_filler) {
                 let why = "at least two different identifiers are required that are not \
                            placeholders such as `null`";
                 return Err(Rejection::LinkInvalid { why }.into());
             }
-            let mut warnings = self
-                .review(&converter.settings, &service)
-                .add(identifiers, Access::Write)
-                .warnings();
+            let identifiers = readable.as_ref().unwrap_or(identifiers);
+            let mut review = self.review(&converter.settings, &service);
+            let mut warnings = review.add(identifiers, Access::Write).warnings();
+            review.warn_of_omitted(&omitted, &mut warnings);
+            drop(review);
             self.warn_of_marks(namespace, &tokens, &mut warnings);
             let link = LinkIdentifiers {
                 request_id,
