@@ -1,7 +1,17 @@
 //! Applies steps to the real state, with the commands that a node would propose.
 
-use super::steps::{self, Action, Ago, BEGIN, Check, HOUR, Id, List, Outcome, SPACES, Space, Step};
+use std::collections::BTreeMap;
+
+use super::steps::{
+    self, Action, Ago, BEGIN, Check, HOUR, IDS, Id, List, Outcome, SPACES, Space, Step, Type,
+};
 use crate::{fixtures::*, *};
+
+/// The number of events in a batch of the background scan.
+const SCAN_BATCH: u64 = 32;
+
+/// More commands than a scan or a raise needs for any history.
+const MAX_BATCHES: usize = 1_000;
 
 pub fn namespace(space: Space) -> Namespace {
     Namespace::parse(["company", "brand", "shop"][space as usize]).unwrap()
@@ -14,6 +24,7 @@ pub fn purpose_name(purpose: steps::Purpose) -> PurposeName {
         steps::Purpose::Mail => "marketing.email",
         steps::Purpose::Sms => "marketing.sms",
         steps::Purpose::Profiling => "profiling",
+        steps::Purpose::Analytics => "analytics",
         steps::Purpose::Service => "service",
     })
 }
@@ -23,12 +34,20 @@ fn region_code(region: steps::Region) -> Region {
 }
 
 fn list_name(list: List) -> ListName {
-    ListName::parse(["crm", "complaints", "crm"][list as usize]).unwrap()
+    ListName::parse(["crm", "complaints", "partners", "crm"][list as usize]).unwrap()
 }
 
 pub fn token(space: Space, id: Id) -> SubjectToken {
-    let token = subject(space as u8 * 10 + id as u8).token;
-    SubjectToken::new(IdentifierType::parse(id.kind()).unwrap(), token)
+    let index = IDS.iter().position(|other| *other == id).unwrap();
+    let token = subject(u8::try_from(space as usize * IDS.len() + index).unwrap()).token;
+    let kind = match id.kind() {
+        Type::Email => "email",
+        Type::Account => "account",
+        Type::Phone => "phone",
+        Type::Device => "device",
+        Type::Custom => "loyalty",
+    };
+    SubjectToken::new(IdentifierType::parse(kind).unwrap(), token)
 }
 
 /// A check with its names and tokens resolved. It is valid until a parent changes.
@@ -62,8 +81,6 @@ pub struct Cluster {
     imports: Vec<UndoImport>,
     /// Sealed once, because encryption is slow in a debug build.
     pub evidence: SealedEvidence,
-    /// Whether a namespace got its parent after the first write.
-    pub has_late_parent: bool,
 }
 
 impl Cluster {
@@ -75,12 +92,8 @@ impl Cluster {
         let regions = vec![(Region::parse("EU").unwrap(), true)];
         harness.put(Purpose { regions, ..purpose("marketing.sms") }).unwrap();
         harness.now = BEGIN;
-        let mut cluster = Self {
-            harness,
-            imports: Vec::new(),
-            evidence: evidence("ticked the box"),
-            has_late_parent: false,
-        };
+        let mut cluster =
+            Self { harness, imports: Vec::new(), evidence: evidence("ticked the box") };
         for (space, parent) in SPACES.into_iter().zip(["-", "company", "-"]) {
             cluster.set_parent(space, parent).unwrap();
         }
@@ -91,6 +104,7 @@ impl Cluster {
             };
             cluster.approve(ProposedChange::Settings(settings)).unwrap();
         }
+        cluster.scan();
         cluster
     }
 
@@ -113,9 +127,45 @@ impl Cluster {
         self.harness.state.decide(&query.at(self.harness.now)).unwrap()
     }
 
-    pub fn raise_level(&mut self) {
-        let level = FEATURE_LEVEL;
-        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level })).unwrap();
+    pub fn reason(&self, check: &Check) -> Reason {
+        self.decide(&self.query(check)).reason
+    }
+
+    /// Raises the feature level. Each command before the last converts a batch of records.
+    pub fn raise_level(&mut self, level: u32) {
+        for _ in 0..MAX_BATCHES {
+            self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level })).unwrap();
+            if self.harness.state.feature_level() >= level {
+                return self.scan();
+            }
+        }
+        panic!("the feature level does not reach {level}");
+    }
+
+    /// Runs the background scan that follows a change of settings, as the leader does.
+    fn scan(&mut self) {
+        for _ in 0..MAX_BATCHES {
+            let StateHarness { state, events, .. } = &self.harness;
+            let scan = state.family_backfill();
+            if scan.is_done() {
+                return;
+            }
+            let JournalScan { scanned_to: after, scan_until: spread_until } = scan;
+            let to = spread_until.min(after + SCAN_BATCH);
+            let mut persons = BTreeMap::<_, Vec<_>>::new();
+            for event in events.iter().filter(|event| (after + 1..=to).contains(&event.revision)) {
+                if state.spreads_in_family(event)
+                    && let Some(namespace) = &event.namespace
+                {
+                    let tokens = event.subjects().map(SubjectToken::without_parent);
+                    persons.entry(namespace.clone()).or_default().push(tokens.collect());
+                }
+            }
+            let persons = persons.into_iter().collect();
+            self.send(Body::BackfillLinks(BackfillLinks { after, to, persons, spread_until }))
+                .unwrap();
+        }
+        panic!("the background scan does not end");
     }
 
     fn inherits(&self) -> bool {
@@ -136,12 +186,7 @@ impl Cluster {
             }
             Step::ByToken(space, ref ids, action) => self.act(space, ids, Vec::new(), action),
             Step::Undo(back) => self.undo(back),
-            Step::Attach(space) => {
-                let is_new = self.harness.state.parent(&namespace(space)).is_none();
-                let is_write = |event: &Event| event.named_tokens().next().is_some();
-                self.has_late_parent |= is_new && self.harness.events.iter().any(is_write);
-                self.set_parent(space, "company")
-            }
+            Step::Attach(space) => self.set_parent(space, "company"),
             Step::Detach(space) => self.set_parent(space, "-"),
             Step::Override(space, hours) => self.approve(ProposedChange::Override(OverrideTerms {
                 namespace: namespace(space),
@@ -152,6 +197,7 @@ impl Cluster {
                 Ok(())
             }
         };
+        self.scan();
         result.map_err(|rejection| rejection.reason())
     }
 
@@ -229,6 +275,7 @@ impl Cluster {
             evidence: Some(self.evidence.clone()),
             ..opt_out(purpose)
         };
+        let with_digits = || tokens.iter().cloned().chain(self.digits(space, ids)).collect();
         let row = |purpose, ago| ImportRow::OptOut {
             tokens: tokens.clone(),
             purposes: vec![purpose_name(purpose)],
@@ -246,8 +293,17 @@ impl Cluster {
                 region: terms.region.map(region_code),
                 valid_for_days: terms.valid_for_a_day.into(),
                 expressed_at: time(terms.expressed),
-                tokens: tokens.iter().cloned().chain(self.digits(space, ids)).collect(),
+                tokens: with_digits(),
                 ..opt_in(purpose)
+            }),
+            Action::DatedOptOut(purpose, ago) => Body::SetPreference(SetPreference {
+                expressed_at: time(Some(ago)),
+                ..opt_out(purpose)
+            }),
+            Action::OptOutExcept(broad, narrow) => Body::SetPreference(SetPreference {
+                denied: vec![purpose_name(broad)],
+                tokens: with_digits(),
+                ..opt_in(narrow)
             }),
             Action::AskToConfirm(purpose) => Body::SetPreference(SetPreference {
                 signal: Signal::Unconfirmed,
@@ -271,7 +327,7 @@ impl Cluster {
                 children,
                 opaque_key: None,
             }),
-            Action::Unlink { .. } | Action::Mark { .. } => return self.unlink(space, ids, action),
+            Action::Unlink { .. } | Action::Mark(_) => return self.unlink(space, ids, action),
             Action::Import(list, purpose, ago) => {
                 self.imports
                     .push(UndoImport { namespace: namespace.clone(), import_id: request_id });
@@ -314,10 +370,12 @@ impl Cluster {
             Action::Unlink { keep_opt_outs, together } if self.inherits() => {
                 (unlink.keep_opt_outs, unlink.together) = (keep_opt_outs, together);
             }
-            Action::Mark { .. } if !self.harness.state.supports(Feature::Marks) => return Ok(()),
-            Action::Mark { is_placeholder: true } => unlink.mark = Some(Mark::Placeholder),
-            Action::Mark { is_placeholder: false } => unlink.mark = Some(Mark::Personal),
+            Action::Mark(_) if !self.harness.state.supports(Feature::Marks) => return Ok(()),
+            Action::Mark(mark) => unlink.mark = Some(mark),
             _ => {}
+        }
+        if self.harness.state.feature_level() == FEATURE_LEVEL {
+            unlink.shared = self.harness.state.connectors(&unlink);
         }
         self.approve(ProposedChange::Unlink(unlink))
     }

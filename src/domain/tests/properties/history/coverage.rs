@@ -1,11 +1,10 @@
 //! Tracks the reasons and the features that the compared histories have exercised.
 
-use std::collections::BTreeMap;
-
 use super::steps::{Action, Check, Id, List, Space, Step};
+use crate::Mark;
 use crate::Reason::{
-    self, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut, Overridden,
-    Unconfirmed,
+    self, Bounced, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut,
+    Overridden, Unconfirmed,
 };
 
 /// The answers to a check before and after a step.
@@ -16,12 +15,17 @@ pub struct StepEffect<'a> {
     pub after: Reason,
 }
 
-const FEATURES: [&str; 30] = [
+const FEATURES: [&str; 35] = [
     "opt-out in a relative",
     "opt-out on a device",
     "last word",
     "bounce",
-    "mark",
+    "placeholder",
+    "shared mark",
+    "new crowd",
+    "dated opt-out",
+    "opt-in by account",
+    "opt-out with an exception",
     "signal through a link",
     "ten-digit hash through a link",
     "unlink together",
@@ -68,16 +72,24 @@ impl StepEffect<'_> {
         };
         let is_elsewhere = self.check.space != *space;
         let is_unnamed = !self.check.ids.iter().any(|id| ids.contains(id));
+        let is_partly_unnamed = !self.check.ids.iter().all(|id| ids.contains(id));
         let is_by_value = matches!(self.step, Step::ByValue(..));
         let is_in_parent = self.check.space == Space::Company;
         Some(match action {
             _ if (self.before, self.after) == (DefaultDeny, DefaultAllow) => "recorded region",
             Action::OptIn(_, terms) if allows && terms.expressed.is_some() => "backdated opt-in",
+            Action::OptIn(..) if allows && is_unnamed && self.after == OptedIn => {
+                "opt-in by account"
+            }
+            Action::OptIn(..) if allows && !is_unnamed && is_partly_unnamed => "last word",
+            Action::OptOutExcept(..) if allows => "opt-out with an exception",
+            Action::Link if allows && self.check.ids.len() == 1 && is_unnamed => "new crowd",
             Action::OptIn(..) if allows => "revoked opt-out",
             Action::Unlink { together: true, .. } if allows => "unlink together",
             Action::Unlink { .. } if allows => "unlink",
-            Action::Mark { .. } if allows => "mark",
-            Action::Import(List::Bounces, ..) if denies => "bounce",
+            Action::Mark(Mark::Placeholder) if allows => "placeholder",
+            Action::Mark(Mark::Shared) if allows => "shared mark",
+            Action::Import(List::Bounces, ..) if self.after == Bounced => "bounce",
             Action::LeaveList(..) if allows => "removal from a list",
             _ if !denies => return None,
             _ if ids[0] == Id::Digits && self.check.ids == [Id::Email] => {
@@ -89,6 +101,7 @@ impl StepEffect<'_> {
             Action::OptOut(..) if ids.len() == 1 && is_elsewhere && *space != Space::Company => {
                 "opt-out in a relative"
             }
+            Action::DatedOptOut(..) => "dated opt-out",
             Action::Signal if is_unnamed => "signal through a link",
             _ if is_elsewhere && is_in_parent && !matches!(action, Action::Erase { .. }) => {
                 "link in the parent"
@@ -115,9 +128,6 @@ pub struct Coverage {
     missing_reasons: Vec<Reason>,
     /// The features that have not changed an answer yet.
     missing_features: Vec<&'static str>,
-    pub compared_steps: usize,
-    /// The number of omitted steps, by the exception that they would meet.
-    pub omitted_steps: BTreeMap<&'static str, usize>,
 }
 
 impl Coverage {
@@ -125,6 +135,7 @@ impl Coverage {
         Self {
             missing_reasons: vec![
                 OptedOut,
+                Bounced,
                 ConsentEnded,
                 Unconfirmed,
                 DefaultDeny,
@@ -134,8 +145,6 @@ impl Coverage {
                 Essential,
             ],
             missing_features: FEATURES.to_vec(),
-            compared_steps: 0,
-            omitted_steps: BTreeMap::new(),
         }
     }
 
@@ -149,14 +158,7 @@ impl Coverage {
         }
     }
 
-    pub fn note_last_word(&mut self, has_decided: impl Fn() -> bool) {
-        self.missing_features.retain(|missing| *missing != "last word" || !has_decided());
-    }
-
-    /// Returns whether nothing is missing, and less than 2% of the steps were omitted.
     pub fn is_sufficient(&self) -> bool {
-        self.missing_reasons.is_empty()
-            && self.missing_features.is_empty()
-            && self.omitted_steps.values().sum::<usize>() * 50 < self.compared_steps
+        self.missing_reasons.is_empty() && self.missing_features.is_empty()
     }
 }

@@ -1,14 +1,17 @@
-//! Histories for which the state once disagreed with the manual, and examples of exceptions.
+//! Stories from the manual, and histories for which the state once disagreed with it.
 
 use super::cluster::Cluster;
 use super::coverage::Coverage;
-use super::steps::Action::{Append, Erase, Import, LeaveList, Link, OptIn, OptOut, Unlink};
-use super::steps::Id::{Account, Device, Email, Phone};
+use super::steps::Action::{
+    Append, DatedOptOut, Erase, Import, LeaveList, Link, OptIn, OptOut, Unlink,
+};
+use super::steps::Id::{Account, Device, Email, OtherAccount, Phone, WorkEmail};
 use super::steps::List::Crm;
 use super::steps::Purpose::{All, Mail, Marketing, Sms};
 use super::steps::Space::{Brand, Company, Shop};
 use super::steps::Step::{Attach, ByToken, ByValue, Detach, Undo, Wait};
 use super::steps::{Action, Ago, Check, Id, Space, Step, Terms};
+use crate::Mark;
 use crate::Reason::{self, DefaultAllow, OptedIn, OptedOut};
 
 pub const PLAIN: Terms = Terms { expressed: None, valid_for_a_day: false, region: None };
@@ -21,8 +24,8 @@ const BACKDATED: Terms = Terms { expressed: Some(Ago(2)), ..PLAIN };
 #[rustfmt::skip]
 fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
     vec![
-        // A third identifier's opt-in is not a source.
-        (Shop, Email, DefaultAllow, vec![
+        // An account's opt-in counts for its address, also after its number is unlinked.
+        (Shop, Email, OptedIn, vec![
             ByValue(Shop, vec![Email, Account, Phone], Link),
             ByValue(Shop, vec![Phone], OptOut(Mail, None)),
             ByValue(Shop, vec![Account], OptIn(Mail, PLAIN)),
@@ -42,8 +45,8 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
             ByValue(Company, vec![Email], Import(Crm, Mail, None)),
             Undo(1),
         ]),
-        // A revoked opt-out is still a source.
-        (Shop, Email, OptedOut, vec![
+        // An opt-out stays revoked after a later one is unlinked.
+        (Shop, Email, OptedIn, vec![
             ByValue(Shop, vec![Email, Account, Phone], Link),
             ByValue(Shop, vec![Account], OptOut(Mail, None)),
             ByValue(Shop, vec![Account], OptIn(Mail, PLAIN)),
@@ -62,8 +65,8 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
             ByValue(Shop, vec![Email, Account], Import(Crm, Mail, None)),
             ByValue(Shop, vec![Account], LeaveList(Crm, Mail)),
         ]),
-        // A later row does not replace a revoked one.
-        (Shop, Account, OptedOut, vec![
+        // An undo restores the date of a revoked entry.
+        (Shop, Account, DefaultAllow, vec![
             ByValue(Shop, vec![Email, Account], Link),
             ByValue(Shop, vec![Email], Append(Crm, Mail, None)),
             ByValue(Shop, vec![Email], OptIn(Mail, PLAIN)),
@@ -78,21 +81,14 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
             Undo(2),
             Undo(0),
         ]),
-        // Exception: a kept entry survives an undo.
+        // A kept entry survives an undo.
         (Brand, Email, OptedOut, vec![
             ByValue(Company, vec![Email], Import(Crm, Mail, None)),
             Detach(Brand),
             Undo(0),
         ]),
-        // An entry that was kept after a change of parent can be removed from its list.
-        (Company, Account, DefaultAllow, vec![
-            ByValue(Brand, vec![Email, Account], Link),
-            ByValue(Company, vec![Email], Import(Crm, Mail, None)),
-            Detach(Brand),
-            ByValue(Company, vec![Account], LeaveList(Crm, Mail)),
-        ]),
-        // Exception: a former child keeps only the newest inherited opt-out of a purpose.
-        (Brand, Email, DefaultAllow, vec![
+        // A former child keeps the parent's opt-out, although a newer one denies too.
+        (Brand, Email, OptedOut, vec![
             ByValue(Company, vec![Email], OptOut(Mail, None)),
             ByValue(Brand, vec![Email, Account], Link),
             ByValue(Brand, vec![Account], OptOut(Mail, None)),
@@ -104,13 +100,6 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
             ByToken(Company, vec![Email], ERASE),
             ByValue(Brand, vec![Email, Account], Link),
             Detach(Brand),
-        ]),
-        // Exception: the links of a returning child wait for the person's next write.
-        (Brand, Account, DefaultAllow, vec![
-            ByValue(Brand, vec![Email, Account], Link),
-            Detach(Brand),
-            ByValue(Company, vec![Email], OptOut(Mail, None)),
-            Attach(Brand),
         ]),
         // A repeated opt-in gets its new date after anyone's opt-out.
         (Shop, Email, OptedIn, vec![
@@ -156,13 +145,12 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
         // An erasure in the parent leaves the child's statements.
         (Brand, Phone, OptedOut, vec![
             ByValue(Brand, vec![Email, Account], OptOut(All, None)),
-            ByValue(Brand, vec![Account], OptIn(All, PLAIN)),
             ByValue(Company, vec![Account, Email], ERASE),
             ByValue(Brand, vec![Email, Phone], Link),
         ]),
         // A former child's device keeps nothing from its own row.
         (Brand, Device, DefaultAllow, vec![
-            ByValue(Brand, vec![Phone], Action::Mark { is_placeholder: true }),
+            ByValue(Brand, vec![Phone], Action::Mark(Mark::Placeholder)),
             ByValue(Brand, vec![Device, Phone], Import(Crm, Mail, None)),
             ByValue(Company, vec![Device, Phone], Link),
             Detach(Brand),
@@ -180,19 +168,130 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
     ]
 }
 
+/// Asserts the reason for `Mail` after a history, and that the model agrees about all checks.
+fn assert_mail(history: &[Step], space: Space, ids: &[Id], expected: Reason) {
+    let start = Cluster::at_level(crate::FEATURE_LEVEL);
+    let mut cluster = start.clone();
+    for step in history {
+        cluster.apply(step).unwrap();
+    }
+    let check = Check { space, ids: ids.to_vec(), purpose: Mail, region: None };
+    assert_eq!(cluster.reason(&check), expected, "{check:?} after {history:?}");
+    assert_eq!(super::compare(start, history, &mut Coverage::new()), Ok(()), "{history:?}");
+}
+
 #[test]
 fn examples_have_expected_reasons() {
-    let start = Cluster::at_level(crate::FEATURE_LEVEL);
     for (space, id, expected, history) in examples() {
-        let mut cluster = start.clone();
-        for step in &history {
-            cluster.apply(step).unwrap();
-        }
-        let query = cluster.query(&Check { space, ids: vec![id], purpose: Mail, region: None });
-        assert_eq!(cluster.decide(&query).reason, expected, "{history:?}");
-        let compared = super::compare(start.clone(), &history, &mut Coverage::new());
-        assert_eq!(compared, Ok(()), "{history:?}");
+        assert_mail(&history, space, &[id], expected);
     }
+}
+
+#[test]
+fn opt_in_by_account_revokes_unsubscribe_by_link() {
+    let history = [
+        ByValue(Shop, vec![Email, Account], OptIn(Mail, PLAIN)),
+        ByToken(Shop, vec![Email], OptOut(Mail, None)),
+        ByValue(Shop, vec![Account], OptIn(Mail, PLAIN)),
+    ];
+    assert_mail(&history, Shop, &[Email], OptedIn);
+    assert_mail(&history, Shop, &[Email, Account], OptedIn);
+}
+
+#[test]
+fn unsubscribe_spares_subscribed_colleague_with_same_number() {
+    let history = [
+        ByValue(Shop, vec![Email, Account, Phone], OptIn(Mail, PLAIN)),
+        ByValue(Shop, vec![WorkEmail, OtherAccount, Phone], OptIn(Mail, PLAIN)),
+        ByToken(Shop, vec![Email], OptOut(Mail, None)),
+    ];
+    assert_mail(&history, Shop, &[Email, Account, Phone], OptedOut);
+    assert_mail(&history, Shop, &[WorkEmail, OtherAccount, Phone], OptedIn);
+}
+
+#[test]
+fn opt_out_dated_before_consent_does_not_deny() {
+    let history = [
+        ByValue(Shop, vec![Email], OptIn(Mail, PLAIN)),
+        ByValue(Shop, vec![Email], DatedOptOut(Mail, Ago(30))),
+    ];
+    assert_mail(&history, Shop, &[Email], OptedIn);
+}
+
+#[test]
+fn resubscription_allows_new_address() {
+    let history = [
+        ByValue(Shop, vec![Email, Account], Link),
+        ByToken(Shop, vec![Email], OptOut(Mail, None)),
+        ByValue(Shop, vec![Email], OptIn(Mail, PLAIN)),
+        ByValue(Shop, vec![Account, WorkEmail], Link),
+    ];
+    assert_mail(&history, Shop, &[WorkEmail], DefaultAllow);
+}
+
+#[test]
+fn unsubscribe_spares_subscribed_address_with_only_number_in_common() {
+    let history = [
+        ByValue(Shop, vec![Email, Phone], OptIn(Mail, PLAIN)),
+        ByValue(Shop, vec![WorkEmail, Phone], OptIn(Mail, PLAIN)),
+        ByToken(Shop, vec![Email], OptOut(Mail, None)),
+    ];
+    assert_mail(&history, Shop, &[Email], OptedOut);
+    assert_mail(&history, Shop, &[WorkEmail], OptedIn);
+}
+
+#[test]
+fn partner_subscribing_old_address_allows_new_address() {
+    let history = [
+        ByValue(Shop, vec![Email, Account], Link),
+        ByToken(Shop, vec![Email], OptOut(Mail, None)),
+        ByValue(Shop, vec![Account, WorkEmail], Link),
+        ByValue(Shop, vec![Email], OptIn(Mail, PLAIN)),
+    ];
+    assert_mail(&history[..3], Shop, &[WorkEmail], OptedOut);
+    assert_mail(&history, Shop, &[WorkEmail], DefaultAllow);
+}
+
+#[test]
+fn opt_out_by_account_denies_new_address_after_resubscription_by_address() {
+    let history = [
+        ByValue(Shop, vec![Email, Account], Link),
+        ByValue(Shop, vec![Account], OptOut(Mail, None)),
+        ByValue(Shop, vec![Email], OptIn(Mail, PLAIN)),
+        ByValue(Shop, vec![Account, WorkEmail], Link),
+    ];
+    assert_mail(&history, Shop, &[Account, Email], OptedIn);
+    assert_mail(&history, Shop, &[Account, WorkEmail], OptedOut);
+}
+
+#[test]
+fn new_parent_takes_effect_without_another_write() {
+    let history = [
+        ByValue(Brand, vec![Email, Account], Link),
+        Detach(Brand),
+        ByValue(Company, vec![Email], OptOut(Mail, None)),
+        Attach(Brand),
+    ];
+    assert_mail(&history[..3], Brand, &[Account], DefaultAllow);
+    assert_mail(&history, Brand, &[Account], OptedOut);
+}
+
+#[test]
+fn kept_part_survives_opt_in_that_did_not_revoke_its_opt_out() {
+    let history = [
+        Attach(Shop),
+        ByValue(Brand, vec![Email], OptOut(Marketing, None)),
+        ByValue(Shop, vec![Email], OptIn(All, PLAIN)),
+        Detach(Shop),
+    ];
+    let start = Cluster::at_level(crate::FEATURE_LEVEL);
+    let mut cluster = start.clone();
+    for step in &history {
+        cluster.apply(step).unwrap();
+    }
+    let check = Check { space: Shop, ids: vec![Email], purpose: Sms, region: None };
+    assert_eq!(cluster.reason(&check), OptedOut);
+    assert_eq!(super::compare(start, &history, &mut Coverage::new()), Ok(()));
 }
 
 #[test]

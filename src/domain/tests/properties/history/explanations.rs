@@ -37,7 +37,9 @@ fn matches(verdict: &Verdict, explanation: &Explanation) -> bool {
         Rule::Unspecified => false,
         Rule::Essential => verdict.reason == Reason::Essential,
         Rule::OptOut | Rule::RelatedOptOut | Rule::DescendantOptOut => {
-            verdict.reason == Reason::OptedOut
+            let reason =
+                if kind == Some(Kind::Bounce) { Reason::Bounced } else { Reason::OptedOut };
+            verdict.reason == reason
                 && opts_out
                 && verdict.refused_part.is_some() == (explanation.rule() == Rule::DescendantOptOut)
         }
@@ -186,7 +188,7 @@ fn remedy_revokes_an_opt_out_that_spreads_once_it_is_kept() {
 #[test]
 fn placeholder_with_an_ended_consent_does_not_decide() {
     let cluster = cluster_after(&[
-        Step::ByValue(Company, vec![Email], Action::Mark { is_placeholder: true }),
+        Step::ByValue(Company, vec![Email], Action::Mark(Mark::Placeholder)),
         Step::ByValue(Company, vec![Email], Action::OptIn(Purpose::Mail, EXPIRING)),
         Step::Wait(24),
     ]);

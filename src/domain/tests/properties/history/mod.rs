@@ -1,9 +1,9 @@
-//! Compares the state with a model of the manual over random histories, which [`upgrade`] and
-//! [`replicas`] also use. To change a rule, change the manual and [`model`] first.
+//! Compares the state with a model of the manual over random histories, which [`safety`],
+//! [`upgrade`] and [`replicas`] also use. To change a rule, change the manual and [`model`] first.
 //!
 //! The histories have no changes to purposes or linked types, consent texts, `also_denied_by`,
-//! alternate tokens, unnamed lists, equal timestamps of opt-ins and opt-outs, or requests with
-//! several purposes. They stay below the limit on a person's identifiers, and mark none as shared.
+//! alternate tokens, unnamed lists, or dated opt-ins and opt-outs with equal timestamps. They stay
+//! below the limits on a person's identifiers and on an identifier's links.
 
 mod cluster;
 mod coverage;
@@ -12,6 +12,7 @@ mod explanations;
 mod model;
 mod periods;
 mod replicas;
+mod safety;
 mod steps;
 mod upgrade;
 
@@ -25,36 +26,40 @@ use self::model::Model;
 use self::steps::{Check, IDS, Id, Purpose, Region, SPACES, Step, history};
 use crate::{Decision, FEATURE_LEVEL, Reason};
 
+/// After each step but the last, one in this many checks is compared with the model.
+const SAMPLING: usize = 6;
+
+/// Returns the identifiers that a history names.
+fn named_ids(history: &[Step]) -> Vec<Id> {
+    let mut named = IDS.to_vec();
+    named.retain(|id| history.iter().filter_map(Step::request).any(|(_, ids, _)| ids.contains(id)));
+    named
+}
+
 /// Returns checks for each identifier of a history, and for several together.
 fn checks(history: &[Step]) -> Vec<Check> {
-    let mut named = IDS.to_vec();
-    named.retain(|id| {
-        history.iter().any(|step| match step {
-            Step::ByValue(_, ids, _) | Step::ByToken(_, ids, _) => ids.contains(id),
-            _ => false,
-        })
-    });
+    let mut named = named_ids(history);
+    // The other members of a crowd are only linked.
+    named.retain(|id| !matches!(id, Id::ExtraEmail(1..) | Id::ExtraAccount(1..)));
+    let real = named.strip_suffix(&[Id::Digits]).unwrap_or(&named);
+    let mut groups: Vec<_> = real.windows(2).map(<[_]>::to_vec).collect();
+    if let [first, _, .., last] = *real {
+        groups.extend([vec![first, last], real.to_vec()]);
+    }
     let mut checks = Vec::new();
     for space in SPACES {
         let mut add = |ids: &[_], purpose, region| {
             checks.push(Check { space, ids: ids.to_vec(), purpose, region });
         };
-        for one in named.chunks(1) {
-            add(one, Purpose::Marketing, None);
-            add(one, Purpose::Mail, None);
-            add(one, Purpose::Sms, None);
-            add(one, Purpose::Sms, Some(Region::Texas));
-            add(one, Purpose::Profiling, None);
+        for ids in named.chunks(1).chain(groups.iter().map(Vec::as_slice)) {
+            add(ids, Purpose::Marketing, None);
+            add(ids, Purpose::Mail, None);
+            add(ids, Purpose::Sms, (ids.len() > 1).then_some(Region::Germany));
+            add(ids, Purpose::Sms, Some(Region::Texas));
+            add(ids, Purpose::Profiling, None);
         }
-        let real = named.strip_suffix(&[Id::Digits]).unwrap_or(&named);
-        let mut groups: Vec<_> =
-            [real.get(..2), real.get(1..3), Some(real)].into_iter().flatten().collect();
-        groups.sort_unstable();
-        groups.dedup();
-        for group in groups.into_iter().filter(|group| group.len() > 1) {
-            add(group, Purpose::Mail, None);
-            add(group, Purpose::Sms, Some(Region::Germany));
-            add(group, Purpose::Service, None);
+        if !real.is_empty() {
+            add(real, Purpose::Service, None);
         }
     }
     checks
@@ -90,50 +95,28 @@ fn decision(reason: Reason) -> Decision {
     }
 }
 
-/// Fails at the first difference. After each step, compares the identifiers whose view has changed
-/// in the model, and one other in turn. After the last step, compares all of them.
+/// Fails at the first difference from the model.
 fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> Result<(), String> {
-    let (mut model, checks) = (Model::new(), checks(history));
-    let subjects = checks.chunk_by(|one, next| one.space == next.space && one.ids == next.ids);
-    let subjects = subjects.map(|checks| {
-        let views = model.views(&checks[0]);
-        let answers = checks.iter().map(|check| (check, None, model::reasons(&views, check)[0]));
-        (answers.collect::<Vec<_>>(), views)
-    });
-    let mut subjects: Vec<_> = subjects.collect();
-    let count = subjects.len();
+    let mut model = Model::new();
+    let checks = checks(history);
     for (number, step) in (1..).zip(history) {
-        if let Some(exception) = model.exception(step) {
-            *coverage.omitted_steps.entry(exception).or_default() += 1;
-        } else {
-            coverage.compared_steps += 1;
-            let (actual, expected) = (cluster.apply(step), model.apply(step));
-            if actual != expected {
-                return Err(format!("{step:?} returns {actual:?} instead of {expected:?}"));
-            }
+        let earlier = (!coverage.is_sufficient()).then(|| model.clone());
+        let (actual, expected) = (cluster.apply(step), model.apply(step));
+        if actual != expected {
+            return Err(format!("{step:?} returns {actual:?} instead of {expected:?}"));
         }
-        for (index, (answers, views)) in subjects.iter_mut().enumerate() {
-            if matches!(step, Step::Attach(_) | Step::Detach(_)) {
-                for (_, query, _) in &mut *answers {
-                    *query = None;
-                }
+        let stride = if number == history.len() { 1 } else { SAMPLING };
+        for check in checks.iter().skip(number % stride).step_by(stride) {
+            let verdict = cluster.decide(&cluster.query(check));
+            let actual = (verdict.decision, verdict.reason);
+            let after = model.reason(check);
+            if actual != (decision(after), after) {
+                return Err(format!(
+                    "{check:?} returns {actual:?} instead of {after:?} at step {number}"
+                ));
             }
-            let earlier = std::mem::replace(views, model.views(answers[0].0));
-            if number < history.len() && number % count != index && earlier == *views {
-                continue;
-            }
-            for (check, query, answer) in answers {
-                let verdict = cluster.decide(query.get_or_insert_with(|| cluster.query(check)));
-                let (actual, after) = (verdict.decision, verdict.reason);
-                let expected = model::reasons(views, check);
-                if !expected.contains(&after) || actual != decision(after) {
-                    return Err(format!(
-                        "{check:?} returns {actual:?} with {after:?} instead of {expected:?}"
-                    ));
-                }
-                let before = std::mem::replace(answer, after);
-                coverage.note_last_word(|| !model::strictest(views, check).contains(&after));
-                coverage.note(&StepEffect { step, check, before, after });
+            if let Some(earlier) = &earlier {
+                coverage.note(&StepEffect { step, check, before: earlier.reason(check), after });
             }
         }
     }
@@ -181,5 +164,5 @@ fn decisions_match_model() {
         assert_all(next.clone(), |history| compare(start.clone(), history, &mut coverage));
         next = next.end..next.end + 20;
     }
-    println!("{} histories: {coverage:?}", next.start - seeds.start);
+    println!("{} histories", next.start - seeds.start);
 }

@@ -22,28 +22,13 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Option<bool>, String> {
             && period.start.0 <= *now
             && period.end.is_none_or(|end| end.0 > *now)
     });
-    let has_bounce = events.iter().any(Event::is_bounce);
     let has_new_text = state.registry().purposes().any(|one| !one.consent_text.is_empty());
     match (verdict.reason, is_open) {
-        (Reason::ConsentEnded, _) => Ok(None),
-        (Reason::OptedOut, false) if has_bounce || has_new_text => Ok(None),
+        (Reason::ConsentEnded | Reason::Bounced, _) => Ok(None),
+        (Reason::OptedOut, false) if has_new_text => Ok(None),
         (reason, _) if is_open == (reason == Reason::OptedOut) => Ok(Some(is_open)),
-        (_, true) if cluster.has_late_parent && is_opt_out_due(cluster, &query) => Ok(None),
         _ => Err(format!("{verdict:?}, {periods:?}")),
     }
-}
-
-/// Returns whether a check finds an opt-out after the subject's next write. An audit follows
-/// today's links at once, but a change of parent reaches a person only with that write.
-fn is_opt_out_due(cluster: &Cluster, query: &DecisionQuery<'_>) -> bool {
-    let mut harness = cluster.harness.clone();
-    for tokens in SubjectToken::identifiers(query.tokens) {
-        let (id, namespace) = (harness.next_request_id(), query.namespace.clone());
-        let (tokens, unrelated) = (tokens[..1].to_vec(), names(&["analytics"]));
-        let set = SetPreference::new_opt_out(id, namespace, tokens, unrelated, Signal::User);
-        harness.send(Body::SetPreference(set)).unwrap();
-    }
-    harness.state.decide(query).unwrap().reason == Reason::OptedOut
 }
 
 #[test]
@@ -68,7 +53,7 @@ fn later_placeholder_does_not_widen_a_consent() {
     for (ids, action) in [
         (vec![Id::Email, Id::Account], Action::OptOut(Purpose::All, None)),
         (vec![Id::Email, Id::WorkEmail], Action::OptIn(Purpose::All, terms)),
-        (vec![Id::WorkEmail], Action::Mark { is_placeholder: true }),
+        (vec![Id::WorkEmail], Action::Mark(Mark::Placeholder)),
     ] {
         cluster.apply(&ByValue(Company, ids, action)).unwrap();
     }

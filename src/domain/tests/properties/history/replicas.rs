@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::super::gates;
 use super::cluster::{Cluster, namespace, purpose_name, token};
 use super::examples::PLAIN;
-use super::steps::{self, Action, Id, SPACES, Space, Step};
+use super::model::Model;
+use super::steps::{self, Action, Check, Id, SPACES, Space, Step};
 use super::{assert_all, checks, seeds};
 use crate::{fixtures::*, *};
 
@@ -23,7 +24,7 @@ fn replicas_agree(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
         cluster.harness.log = Some(Vec::new());
         if number == history.len() / 2 {
             follower = restored(&follower);
-            cluster.raise_level();
+            cluster.raise_level(FEATURE_LEVEL);
         }
         let _ = cluster.apply(step);
         for command in cluster.harness.log.take().unwrap() {
@@ -113,36 +114,42 @@ struct Watcher(BTreeMap<(Option<Namespace>, Token, steps::Purpose), Option<Decis
 
 impl Watcher {
     fn replay(&mut self, event: &Event) {
-        if !matches!(event.kind, EventKind::OptOut | EventKind::OptIn | EventKind::Released) {
+        use EventKind::{OptIn, OptOut, Preferences, Released};
+        if !matches!(event.kind, OptOut | OptIn | Preferences | Released) {
             return;
         }
+        let is_derived = event.follows.is_some() || event.derivation.is_some();
+        let is_new_opt_out = event.kind == OptOut
+            && event.signal != Signal::Gpc
+            && event.expressed_at.is_none_or(|at| at == event.received_at);
         for purpose in WATCHED {
             let name = purpose_name(purpose);
-            if !event.purposes.iter().any(|own| name.is_within(own) || own.is_within(&name)) {
-                continue;
-            }
+            let is_named =
+                event.purposes.iter().any(|own| name.is_within(own) || own.is_within(&name));
             let listed = event.decisions.iter().find(|(own, _)| *own == name);
-            let is_current = event.expressed_at.is_none_or(|at| at == event.received_at);
-            let decision =
-                if event.kind == EventKind::OptOut && is_current && event.signal != Signal::Gpc {
+            let decision = match listed.map(|(_, decision)| *decision) {
+                None if !is_named && event.kind != Preferences => continue,
+                Some(Decision::Allow) => Some(Decision::Allow),
+                // A DENY for several identifiers does not tell which of them it applies to.
+                Some(Decision::Deny) if event.tokens.len() == 1 && is_derived => {
                     Some(Decision::Deny)
-                } else {
-                    // A DENY for several identifiers does not tell which of them it applies to.
-                    listed.map(|(_, decision)| *decision).filter(|decision| {
-                        *decision == Decision::Allow
-                            || event.tokens.len() == 1 && event.follows.is_some()
-                    })
-                };
+                }
+                _ => (is_named && is_new_opt_out).then_some(Decision::Deny),
+            };
             for subject in event.subjects() {
                 self.0.insert((event.namespace.clone(), subject.token, purpose), decision);
             }
         }
     }
 
-    /// Looks up the first part of an extended token, and then the second.
-    fn decision(&self, space: Space, id: Id, purpose: steps::Purpose) -> Option<Decision> {
-        let get = |part| self.0.get(&(Some(namespace(space)), token(part, id).token, purpose));
-        *get(space).or_else(|| get(Space::Company)).unwrap_or(&Some(Decision::Allow))
+    /// Looks up the first part of a subject token, and then the second if it is extended.
+    fn decision(&self, check: &Check, is_extended: bool) -> Option<Decision> {
+        let get = |part| {
+            let token = token(part, check.ids[0]).token;
+            self.0.get(&(Some(namespace(check.space)), token, check.purpose))
+        };
+        let second = if is_extended { get(Space::Company) } else { None };
+        *get(check.space).or(second).unwrap_or(&Some(Decision::Allow))
     }
 }
 
@@ -153,8 +160,8 @@ fn is_unwatched(step: &Step) -> bool {
             Action::OptIn(_, terms) => terms.valid_for_a_day,
             action => matches!(action, Action::AskToConfirm(_)),
         },
-        Step::Attach(_) | Step::Detach(_) | Step::Override(..) => true,
-        Step::Undo(_) | Step::Wait(_) => false,
+        Step::Override(..) => true,
+        Step::Attach(_) | Step::Detach(_) | Step::Undo(_) | Step::Wait(_) => false,
     }
 }
 
@@ -167,17 +174,22 @@ fn watcher_agrees(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
             && WATCHED.contains(&check.purpose)
             && !(has_digits && check.ids == [Id::Phone])
     });
-    for (number, step) in history.iter().enumerate() {
-        if is_unwatched(step) && !matches!((number, step), (0, Step::Attach(_))) {
-            continue;
-        }
+    let mut model = Model::new();
+    for step in history.iter().filter(|step| !is_unwatched(step)) {
         let first = cluster.harness.events.len();
         let _ = cluster.apply(step);
+        let _ = model.apply(step);
         for event in &cluster.harness.events[first..] {
             watcher.replay(event);
         }
         for check in &checks {
-            if let Some(decision) = watcher.decision(check.space, check.ids[0], check.purpose)
+            // No event can combine two tokens that the cluster does not know to belong together.
+            let id = check.ids[0];
+            if model.is_unshared(check.space, id) && model.stores(check.space, id) {
+                continue;
+            }
+            let is_child = cluster.harness.state.parent(&namespace(check.space)).is_some();
+            if let Some(decision) = watcher.decision(check, is_child)
                 && decision != cluster.decide(&cluster.query(check)).decision
             {
                 return Err(format!("only the watcher returns {decision:?} for {check:?}"));

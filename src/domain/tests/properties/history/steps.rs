@@ -3,6 +3,8 @@
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
+use crate::Mark;
+
 /// The time between two steps, in milliseconds.
 pub const HOUR: u64 = 3_600_000;
 
@@ -28,24 +30,63 @@ pub enum Id {
     WorkEmail,
     Device,
     OtherAccount,
+    /// A custom ID, whose type is not linked.
+    Loyalty,
+    /// One of the additional addresses that make a crowd.
+    ExtraEmail(u8),
+    ExtraAccount(u8),
+    /// An address that no random history names.
+    Stranger,
     /// The hash of the last ten digits of `Phone`. Requests name it alone.
     Digits,
 }
 
-pub const IDS: [Id; 7] =
-    [Id::Email, Id::Account, Id::Phone, Id::WorkEmail, Id::Device, Id::OtherAccount, Id::Digits];
+pub const IDS: [Id; 15] = [
+    Id::Email,
+    Id::Account,
+    Id::Phone,
+    Id::WorkEmail,
+    Id::Device,
+    Id::OtherAccount,
+    Id::Loyalty,
+    Id::ExtraEmail(0),
+    Id::ExtraEmail(1),
+    Id::ExtraEmail(2),
+    Id::ExtraAccount(0),
+    Id::ExtraAccount(1),
+    Id::ExtraAccount(2),
+    Id::Stranger,
+    Id::Digits,
+];
+
+/// The number of [`IDS`] from which each history chooses.
+const ORDINARY_IDS: usize = 7;
+
+/// An identifier type.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Type {
+    Email,
+    Account,
+    Phone,
+    Device,
+    Custom,
+}
+
+impl Type {
+    /// Returns whether identifiers of this type make a person, unless they are crowds or marked.
+    pub fn is_personal(self) -> bool {
+        matches!(self, Self::Email | Self::Account)
+    }
+}
 
 impl Id {
-    pub fn is_linkable(self) -> bool {
-        self != Self::Device
-    }
-
-    pub fn kind(self) -> &'static str {
+    pub fn kind(self) -> Type {
         match self {
-            Self::Email | Self::WorkEmail => "email",
-            Self::Account | Self::OtherAccount => "account",
-            Self::Phone | Self::Digits => "phone",
-            Self::Device => "device",
+            Self::Email | Self::WorkEmail | Self::ExtraEmail(_) | Self::Stranger => Type::Email,
+            Self::Account | Self::OtherAccount | Self::ExtraAccount(_) => Type::Account,
+            Self::Phone | Self::Digits => Type::Phone,
+            Self::Device => Type::Device,
+            Self::Loyalty => Type::Custom,
         }
     }
 }
@@ -60,6 +101,8 @@ pub enum Purpose {
     Sms,
     /// Denied by default.
     Profiling,
+    /// No random history names it.
+    Analytics,
     /// Essential.
     Service,
 }
@@ -76,6 +119,23 @@ impl Purpose {
         self == other
             || matches!((self, other), (Self::All, _) | (Self::Marketing, Self::Mail | Self::Sms))
     }
+
+    pub fn overlaps(self, other: Self) -> bool {
+        self.covers(other) || other.covers(self)
+    }
+
+    /// Returns the children of a purpose that can be checked.
+    pub fn children(self) -> &'static [Self] {
+        if self == Self::Marketing { &[Self::Mail, Self::Sms] } else { &[] }
+    }
+
+    pub fn deciding_type(self) -> Option<Type> {
+        match self {
+            Self::Mail => Some(Type::Email),
+            Self::Sms => Some(Type::Phone),
+            Self::All | Self::Marketing | Self::Profiling | Self::Analytics | Self::Service => None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,13 +148,18 @@ pub enum Region {
 pub enum List {
     Crm,
     Complaints,
-    /// The bounces in `Crm`. Only children and `Shop` import them, one identifier at a time.
+    /// No random history names it.
+    Partners,
+    /// The bounces in `Crm`. Their rows have one identifier.
     Bounces,
 }
 
 /// The approximate age of a timestamp in hours.
 #[derive(Debug, Clone, Copy)]
 pub struct Ago(pub u64);
+
+/// The ages of backdated timestamps.
+const AGES: [u64; 5] = [1, 2, 4, 9, 30];
 
 impl Ago {
     /// Returns the timestamp. The extra seconds keep it distinct from those of all other steps.
@@ -115,7 +180,10 @@ pub struct Terms {
 #[derive(Debug, Clone, Copy)]
 pub enum Action {
     OptOut(Purpose, Option<Region>),
+    DatedOptOut(Purpose, Ago),
     OptIn(Purpose, Terms),
+    /// Opts out of a purpose and in to one of its descendants.
+    OptOutExcept(Purpose, Purpose),
     /// The first half of a double opt-in.
     AskToConfirm(Purpose),
     /// A browser signal, which denies [`GPC_PURPOSE`].
@@ -125,10 +193,8 @@ pub enum Action {
         keep_opt_outs: bool,
         together: bool,
     },
-    /// Declares one identifier to be a placeholder, or ends that.
-    Mark {
-        is_placeholder: bool,
-    },
+    /// Marks one identifier.
+    Mark(Mark),
     /// An import of one row.
     Import(List, Purpose, Option<Ago>),
     Append(List, Purpose, Option<Ago>),
@@ -139,6 +205,28 @@ pub enum Action {
         linked: bool,
         related: bool,
     },
+}
+
+impl Action {
+    /// Returns whether this is a link, an opt-out, a signal, an imported row or an erasure.
+    pub fn only_restricts(self) -> bool {
+        match self {
+            Self::OptOut(..)
+            | Self::DatedOptOut(..)
+            | Self::Signal
+            | Self::Link
+            | Self::Import(..)
+            | Self::Append(..)
+            | Self::AppendIfNew(..)
+            | Self::Erase { .. } => true,
+            Self::OptIn(..)
+            | Self::OptOutExcept(..)
+            | Self::AskToConfirm(_)
+            | Self::Unlink { .. }
+            | Self::Mark(_)
+            | Self::LeaveList(..) => false,
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -158,6 +246,22 @@ pub enum Step {
     Wait(u64),
 }
 
+impl Step {
+    /// Returns the parts of a request.
+    pub fn request(&self) -> Option<(Space, &[Id], Action)> {
+        match self {
+            Self::ByValue(space, ids, action) | Self::ByToken(space, ids, action) => {
+                Some((*space, ids, *action))
+            }
+            Self::Undo(_)
+            | Self::Attach(_)
+            | Self::Detach(_)
+            | Self::Override(..)
+            | Self::Wait(_) => None,
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
 pub struct Check {
     pub space: Space,
@@ -174,7 +278,7 @@ pub type Outcome = Result<(), &'static str>;
 pub fn history(seed: u64) -> Vec<Step> {
     use Purpose::{All, Mail, Marketing, Profiling, Sms};
     let mut rng = SmallRng::seed_from_u64(seed);
-    let ids = some(&mut rng, &IDS[..6], 2);
+    let ids = some(&mut rng, &IDS[..ORDINARY_IDS], 2);
     let mut generator = Generator {
         spaces: some(&mut rng, &SPACES, 1),
         purposes: some(&mut rng, &[All, Marketing, Mail, Sms, Profiling], 1),
@@ -183,7 +287,12 @@ pub fn history(seed: u64) -> Vec<Step> {
         rng,
     };
     let sibling = generator.rng.random_bool(0.3).then_some(Step::Attach(Space::Shop));
-    let steps = (0..generator.rng.random_range(8..32)).map(|_| generator.step());
+    let crowd = if generator.rng.random_bool(0.2) { generator.crowd() } else { Vec::new() };
+    let mut steps: Vec<_> =
+        (0..generator.rng.random_range(8..32)).map(|_| generator.step()).collect();
+    for link in crowd {
+        steps.insert(generator.rng.random_range(0..=steps.len() * 2 / 3), link);
+    }
     sibling.into_iter().chain(steps).collect()
 }
 
@@ -204,6 +313,31 @@ struct Generator {
 }
 
 impl Generator {
+    /// Returns links from one identifier to four or five addresses or accounts. Later steps can
+    /// name it and some of the others.
+    fn crowd(&mut self) -> Vec<Step> {
+        let rng = &mut self.rng;
+        let (center, others) = *[
+            (Id::Email, Type::Account),
+            (Id::Email, Type::Account),
+            (Id::Account, Type::Email),
+            (Id::Phone, Type::Email),
+            (Id::Loyalty, Type::Account),
+        ]
+        .choose(rng)
+        .unwrap();
+        let mut members = IDS.to_vec();
+        members.retain(|id| id.kind() == others && *id != Id::Stranger);
+        members.truncate(*[4, 5, 5].choose(rng).unwrap());
+        for id in [center, members[0], members[2]] {
+            if !self.ids.contains(&id) {
+                self.ids.push(id);
+            }
+        }
+        let space = *self.spaces.choose(rng).unwrap();
+        members.into_iter().map(|id| Step::ByValue(space, vec![center, id], Action::Link)).collect()
+    }
+
     fn step(&mut self) -> Step {
         let rng = &mut self.rng;
         let space = *self.spaces.choose(rng).unwrap();
@@ -222,13 +356,12 @@ impl Generator {
         let (mut action, rng) = (self.action(), &mut self.rng);
         let mut ids = some(rng, &self.ids, 2);
         if let Action::Import(list, ..) = &mut action
-            && space != Space::Company
             && rng.random_bool(0.3)
         {
             *list = List::Bounces;
         }
         match action {
-            Action::Import(List::Bounces, ..) | Action::Mark { .. } => ids.truncate(1),
+            Action::Import(List::Bounces, ..) | Action::Mark(_) => ids.truncate(1),
             Action::Link | Action::Unlink { together: true, .. } => ids.truncate(2),
             Action::Import(..) | Action::LeaveList(..) | Action::OptOut(..)
                 if self.has_digits && rng.random_bool(0.3) =>
@@ -249,9 +382,9 @@ impl Generator {
         let rng = &mut self.rng;
         let purpose = *self.purposes.choose(rng).unwrap();
         let region = [Region::Germany, Region::Texas].get(rng.random_range(0..8)).copied();
-        let ago = [1, 2, 4, 9, 30].get(rng.random_range(0..16)).copied().map(Ago);
+        let ago = AGES.get(rng.random_range(0..16)).copied().map(Ago);
         let list = if rng.random_bool(0.75) { List::Crm } else { List::Complaints };
-        match rng.random_range(0..49) {
+        match rng.random_range(0..56) {
             0..8 => Action::OptOut(purpose, region),
             8..20 => Action::OptIn(
                 purpose,
@@ -268,7 +401,15 @@ impl Generator {
             42 => Action::Append(list, purpose, ago),
             43 => Action::AppendIfNew(list, purpose, ago),
             44..46 => Action::LeaveList(list, purpose),
-            46 => Action::Mark { is_placeholder: rng.random_bool(0.7) },
+            46..48 => {
+                let marks = [Mark::Placeholder, Mark::Shared, Mark::Shared, Mark::Personal];
+                Action::Mark(*marks.choose(rng).unwrap())
+            }
+            48..52 => Action::DatedOptOut(purpose, Ago(*AGES.choose(rng).unwrap())),
+            52..54 => {
+                let broad = *[Purpose::All, Purpose::Marketing].choose(rng).unwrap();
+                Action::OptOutExcept(broad, *Purpose::Marketing.children().choose(rng).unwrap())
+            }
             _ => Action::Erase { linked: rng.random(), related: rng.random() },
         }
     }

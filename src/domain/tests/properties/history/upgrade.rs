@@ -1,21 +1,20 @@
 //! Raises the feature level after a history at an earlier one.
 
 use super::cluster::Cluster;
-use super::steps::{Action, Step};
-use super::{assert_all, checks, seeds};
-use crate::Decision;
+use super::model::Model;
+use super::steps::{Action, Id, SPACES, Step};
+use super::{assert_all, checks, decision, seeds};
+use crate::{Decision, FEATURE_LEVEL, Mark};
+
+/// The last feature level that copied opt-outs along links.
+const COPYING_LEVEL: u32 = 19;
 
 fn only_restricts(step: &Step) -> bool {
-    let (Step::ByValue(.., action) | Step::ByToken(.., action)) = step else {
+    let Some((.., action)) = step.request() else {
         return matches!(step, Step::Wait(_));
     };
-    !matches!(
-        action,
-        Action::OptIn(..)
-            | Action::Mark { .. }
-            | Action::LeaveList(..)
-            | Action::Unlink { keep_opt_outs: false, .. }
-    )
+    action.only_restricts()
+        || matches!(action, Action::AskToConfirm(_) | Action::Unlink { keep_opt_outs: true, .. })
 }
 
 /// Plays `earlier`, raises the level, and then plays the restrictions among the `later` steps.
@@ -38,7 +37,7 @@ fn keeps_denials(mut cluster: Cluster, earlier: &[Step], later: &[Step]) -> Resu
         Ok(())
     };
     verify(&cluster, "nothing")?;
-    cluster.raise_level();
+    cluster.raise_level(COPYING_LEVEL);
     verify(&cluster, "the raise")?;
     later.iter().filter(|step| only_restricts(step)).try_for_each(|step| {
         let _ = cluster.apply(step);
@@ -47,7 +46,7 @@ fn keeps_denials(mut cluster: Cluster, earlier: &[Step], later: &[Step]) -> Resu
 }
 
 #[test]
-fn raise_and_later_restrictions_keep_denials() {
+fn raise_to_level_19_and_later_restrictions_keep_denials() {
     let start = Cluster::at_level(15);
     assert_all(seeds(1280), |history| {
         let (earlier, later) = history.split_at(history.len() * 2 / 3);
@@ -56,7 +55,7 @@ fn raise_and_later_restrictions_keep_denials() {
 }
 
 #[test]
-fn raise_from_level_18_changes_no_decision() {
+fn raise_from_level_18_to_19_changes_no_decision() {
     let start = Cluster::at_level(18);
     assert_all(seeds(640), |history| {
         let mut cluster = start.clone();
@@ -64,15 +63,50 @@ fn raise_from_level_18_changes_no_decision() {
             let _ = cluster.apply(step);
         }
         let reasons = |cluster: &Cluster| -> Vec<_> {
-            checks(history)
-                .iter()
-                .map(|check| cluster.decide(&cluster.query(check)).reason)
-                .collect()
+            checks(history).iter().map(|check| cluster.reason(check)).collect()
         };
         let before = reasons(&cluster);
-        cluster.raise_level();
+        cluster.raise_level(COPYING_LEVEL);
         (reasons(&cluster) == before)
             .then_some(())
             .ok_or_else(|| "the raise changes a decision".to_owned())
     });
+}
+
+/// Returns whether level 19 loses links that the model has after a step.
+fn loses_links(step: &Step) -> bool {
+    step.request().is_some_and(|(_, ids, action)| {
+        matches!(action, Action::Mark(Mark::Shared)) || ids.len() > 1 && ids.contains(&Id::Loyalty)
+    })
+}
+
+/// Plays the steps that mean the same at level 19 and in the model, and then raises the level.
+fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), String> {
+    let mut model = Model::new();
+    for step in history.iter().filter(|step| !loses_links(step)) {
+        let (mut next_cluster, mut next_model) = (cluster.clone(), model.clone());
+        let has_same_outcome = next_cluster.apply(step) == next_model.apply(step);
+        // Links from before the raise make no crowd.
+        if has_same_outcome && SPACES.iter().all(|space| next_model.crowds(*space) == 0) {
+            (cluster, model) = (next_cluster, next_model);
+        }
+    }
+    let mut denied = checks(history);
+    denied.retain(|check| decision(cluster.reason(check)) == Decision::Deny);
+    cluster.raise_level(FEATURE_LEVEL);
+    for check in denied {
+        let expected = model.reason(&check);
+        if decision(cluster.reason(&check)) == Decision::Allow
+            && decision(expected) == Decision::Deny
+        {
+            return Err(format!("the raise allows {check:?}, but the model returns {expected:?}"));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn raise_from_level_19_ends_only_denials_that_model_ends() {
+    let start = Cluster::at_level(COPYING_LEVEL);
+    assert_all(seeds(1280), |history| allows_only_with_model(start.clone(), history));
 }

@@ -1,194 +1,151 @@
-//! "How a check is evaluated".
+//! Combines opt-outs, erasures, bounces, overrides, consents and defaults into a reason.
 
-use super::super::steps::{Check, IDS, Id, Purpose, Region, Space};
-use super::{Kind, Model, own};
-use crate::Reason::{
-    self, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut, Overridden,
-    Unconfirmed,
-};
-
-/// The newest date for each nonessential purpose, or 0.
-type Dates = [u64; Purpose::Service as usize];
-
-/// Everything that decides the checks for one identifier in one namespace.
-#[derive(Clone, Default, PartialEq, Eq)]
-#[allow(clippy::struct_excessive_bools, reason = "independent properties")]
-pub struct View {
-    pub(super) opt_outs: Dates,
-    /// The parts of broader opt-outs.
-    pub(super) parts: Dates,
-    /// The opt-outs without the bounces.
-    pub(super) wishes: Dates,
-    /// The opt-outs that were stated for this identifier.
-    pub(super) own_opt_outs: Dates,
-    /// For an address with opt-outs, the views of the linked addresses of its type.
-    pub(super) linked_addresses: Vec<View>,
-    pub(super) consents: Dates,
-    /// The other identifiers that each consent named.
-    pub(super) companions: [Vec<Id>; Purpose::Service as usize],
-    pub(super) ended: Dates,
-    pub(super) unconfirmed: Dates,
-    pub(super) is_erased: bool,
-    pub(super) is_placeholder: bool,
-    pub(super) may_be_contested: bool,
-    pub(super) region: Option<Region>,
-    pub(super) is_overridden: bool,
-}
-
-/// Returns a purpose and its ancestors, most specific first.
-pub(super) fn path(purpose: Purpose) -> &'static [Purpose] {
-    use Purpose::{All, Mail, Marketing, Profiling, Service, Sms};
-    match purpose {
-        All => &[All],
-        Marketing => &[Marketing, All],
-        Mail => &[Mail, Marketing, All],
-        Sms => &[Sms, Marketing, All],
-        Profiling => &[Profiling, All],
-        Service => &[],
-    }
-}
-
-fn newest(dates: &Dates, purpose: Purpose) -> u64 {
-    path(purpose).iter().fold(0, |at, step| at.max(dates[*step as usize]))
-}
-
-/// The reasons, most restrictive first. An ended consent ranks with an opt-out.
-pub(super) const ORDER: [Reason; 7] =
-    [ConsentEnded, OptedOut, Unconfirmed, DefaultDeny, Overridden, OptedIn, DefaultAllow];
-
-/// Returns the most restrictive reason. There are two if both an opt-out and an ended consent deny.
-pub fn strictest(views: &[View], check: &Check) -> Vec<Reason> {
-    if check.purpose == Purpose::Service {
-        return vec![Essential];
-    }
-    let found = views.iter().map(|view| view.reason(check));
-    let strictest = found.min_by_key(|reason| ORDER.iter().position(|one| one == reason));
-    let has_ended = |view: &View| view.has_ended(check.purpose);
-    match (strictest.unwrap(), views.iter().any(has_ended)) {
-        (OptedOut, true) => vec![OptedOut, ConsentEnded],
-        (_, true) => vec![ConsentEnded],
-        (reason, false) => vec![reason],
-    }
-}
+use super::super::steps::{Check, Purpose, Region, Type};
+use super::opt_outs::Evaluation;
+use super::view::View;
+use super::{Kind, Model, Statement, Token};
+use crate::Reason;
 
 impl Model {
-    pub fn views(&self, check: &Check) -> Vec<View> {
-        let view = |id: &Id| {
-            let mut view = self.view(check.space, *id);
-            if check.ids.len() > 1 && view.opt_outs != view.own_opt_outs {
-                let person = self.linked(self.extended(check.space, *id));
-                let is_linked = |other: &&Id| {
-                    *other != id
-                        && other.kind() == id.kind()
-                        && person & self.extended(check.space, **other) != 0
-                };
-                let linked = IDS.iter().filter(is_linked);
-                view.linked_addresses = linked.map(|id| self.view(check.space, *id)).collect();
-            }
-            view
-        };
-        check.ids.iter().map(view).collect()
+    pub fn reason(&self, check: &Check) -> Reason {
+        self.view(check.space, &check.ids).reason(check, false)
     }
 
-    pub(super) fn view(&self, space: Space, id: Id) -> View {
-        let mut view = View {
-            region: self.regions[space as usize][id as usize],
-            is_overridden: self
-                .overrides
-                .iter()
-                .any(|(own, until)| *own == space && self.now < *until),
-            is_placeholder: self.is_placeholder(own(space, id)),
-            may_be_contested: id == Id::Phone && self.may_be_contested,
-            ..View::default()
-        };
-        let mut members = self.extended(space, id);
-        if id == Id::Phone {
-            members |= self.extended(space, Id::Digits);
-        }
-        let stated = self.statements.iter().filter(|one| match one.kind {
-            _ if one.holder.id != id => false,
-            Kind::Erasure => self.is_within(space, one.holder.space),
-            _ => one.holder.space == space,
-        });
-        for one in stated.copied().chain(self.sources(space, members)) {
-            if one.kind == Kind::Part {
-                view.parts[one.purpose as usize] = view.parts[one.purpose as usize].max(one.at);
-                continue;
-            }
-            let dates = match one.kind {
-                Kind::OptIn { until: Some(until) } if until <= self.now => &mut view.ended,
-                Kind::OptIn { .. } => &mut view.consents,
-                Kind::Unconfirmed => &mut view.unconfirmed,
-                _ => &mut view.opt_outs,
-            };
-            dates[one.purpose as usize] = dates[one.purpose as usize].max(one.at);
-            let step = one.purpose as usize;
-            if one.opts_in() {
-                view.companions[step].clone_from(&self.companions[&(one.holder, one.purpose)]);
-            } else if one.kind != Kind::Unconfirmed && !one.is_bounce() {
-                view.wishes[step] = view.wishes[step].max(one.at);
-            }
-            let is_own = one.holder.id == id && one.kept_at.is_none();
-            if is_own && !one.opts_in() && one.kind != Kind::Unconfirmed {
-                view.own_opt_outs[step] = view.own_opt_outs[step].max(one.at);
-            }
-            view.is_erased |= one.kind == Kind::Erasure;
-        }
-        view.is_overridden &= !view.is_erased;
-        view
+    /// Returns the reason without inference (rule 7e), and as if every opt-in of an attached
+    /// identifier were by the person in the check.
+    pub fn lenient_reason(&self, check: &Check) -> Reason {
+        self.view(check.space, &check.ids).reason(check, true)
     }
 }
 
-impl View {
-    fn has_ended(&self, purpose: Purpose) -> bool {
-        newest(&self.ended, purpose) > newest(&self.consents, purpose)
-    }
+impl View<'_> {
+    fn reason(&self, check: &Check, is_lenient: bool) -> Reason {
+        if check.purpose == Purpose::Service {
+            return Reason::Essential;
+        }
+        let tokens: Vec<_> = check.ids.iter().map(|id| self.token(*id)).collect();
+        let evaluate =
+            |purpose| Evaluation { is_lenient, ..Evaluation::new(self, &tokens, purpose) };
+        let whole = evaluate(check.purpose);
+        let parts: Vec<_> = check.purpose.children().iter().copied().map(evaluate).collect();
 
-    /// Returns whether the identifier has a valid consent to a purpose without descendants.
-    pub(super) fn has_consent(&self, purpose: Purpose) -> bool {
-        self.opted_out_at(purpose) == 0
-            && !self.has_ended(purpose)
-            && newest(&self.consents, purpose) > 0
-    }
-
-    /// Returns the date of the newest opt-out in force, or 0. A newer opt-in revokes an opt-out if
-    /// its purpose is between the opted-out and the requested one.
-    pub(super) fn opted_out_at(&self, purpose: Purpose) -> u64 {
-        let (mut opt_in, mut opt_out) = (0, 0);
-        for &step in path(purpose) {
-            opt_in = self.consents[step as usize].max(opt_in);
-            if self.opt_outs[step as usize] > opt_in {
-                opt_out = self.opt_outs[step as usize].max(opt_out);
+        let mut denials = Vec::new();
+        let mut overridden = Vec::new();
+        for evaluation in parts.iter().chain([&whole]) {
+            for &token in &evaluation.tokens {
+                let found = [evaluation.opt_outs(token), evaluation.blocks(token)].concat();
+                if !found.is_empty() && self.is_overridden(token, evaluation.purpose) {
+                    overridden.push(token);
+                } else {
+                    denials.extend(found);
+                }
             }
         }
-        // Any of these opt-ins revokes a part.
-        let part = newest(&self.parts, purpose);
-        if part > opt_in { part.max(opt_out) } else { opt_out }
+        denials.extend(whole.tokens.iter().flat_map(|token| whole.ended_consents(*token)));
+        match denials.iter().max_by_key(|one| (!one.kind.is_bounce(), one.at)) {
+            Some(newest) if newest.kind.is_bounce() => Reason::Bounced,
+            Some(newest) if newest.kind.opts_in() => Reason::ConsentEnded,
+            Some(_) => Reason::OptedOut,
+            None => whole.reason_without_denials(&overridden, check.region),
+        }
     }
 
-    /// Returns the reason, without regard to ended consents.
-    fn reason(&self, &Check { purpose, region, .. }: &Check) -> Reason {
-        // A check also covers the opt-outs of the purpose's descendants.
-        let parts = [purpose, Purpose::Mail, Purpose::Sms];
-        let opted_out =
-            parts.iter().any(|part| purpose.covers(*part) && self.opted_out_at(*part) > 0);
-        // "Regional defaults": the stricter region applies, or the strictest if none is known.
-        let is_strict = matches!(
-            (region, self.region),
-            (None, None) | (Some(Region::Germany), _) | (_, Some(Region::Germany))
-        );
-        if opted_out && !(self.is_overridden && Purpose::Marketing.covers(purpose)) {
-            OptedOut
-        } else if !opted_out && newest(&self.consents, purpose) > 0 {
-            OptedIn
-        } else if newest(&self.unconfirmed, purpose) > 0 {
-            Unconfirmed
-        } else if purpose == Purpose::Profiling || purpose == Purpose::Sms && is_strict {
-            DefaultDeny
-        } else if opted_out {
-            Overridden
-        } else {
-            DefaultAllow
+    /// "Overrides": an identifier that was ever erased is unaffected.
+    fn is_overridden(&self, token: Token, purpose: Purpose) -> bool {
+        let model = self.model;
+        Purpose::Marketing.covers(purpose)
+            && model.overrides.iter().any(|(space, end)| *space == self.space && model.now < *end)
+            && !self
+                .statements(token)
+                .any(|one| one.kind == Kind::Erasure && model.is_within(self.space, one.space))
+    }
+}
+
+impl<'a> Evaluation<'a> {
+    /// Rule 8: returns the erasures and bounces, which only the identifier's own opt-in ends.
+    pub(super) fn blocks(&self, token: Token) -> Vec<&'a Statement> {
+        let view = self.view;
+        let may_receive = self.addresses.is_empty() || self.addresses.contains(&token);
+        let blocks = view.statements(token).filter(|one| {
+            (one.kind == Kind::Erasure || one.kind.is_bounce() && may_receive)
+                && one.purpose.covers(self.purpose)
+                && view.model.is_within(view.space, one.space)
+                && !self.consents(token).any(|own| own.kind == Kind::OptIn && own.revokes(one))
+        });
+        blocks.collect()
+    }
+
+    fn ended_consents(&self, token: Token) -> impl Iterator<Item = &'a Statement> {
+        self.view.statements(token).filter(move |ended| {
+            self.is_consent(ended)
+                && ended.purpose.covers(self.purpose)
+                && ended.until.is_some_and(|until| until <= self.view.model.now)
+                && !self.consents(token).any(|consent| consent.at > ended.at)
+                && !self.recipients_revoke(ended, token)
+        })
+    }
+
+    fn is_unconfirmed(&self, token: Token) -> bool {
+        self.view.statements(token).any(|one| {
+            (one.kind, one.space) == (Kind::Unconfirmed, self.view.space)
+                && one.purpose.covers(self.purpose)
+        })
+    }
+
+    /// The second half of rule 6. An `overridden` identifier neither has nor gets a consent.
+    fn reason_without_denials(&self, overridden: &[Token], region: Option<Region>) -> Reason {
+        let mut consenting = self.tokens.clone();
+        consenting
+            .retain(|token| !overridden.contains(token) && self.consents(*token).next().is_some());
+        let mut reason = match (overridden, &consenting[..]) {
+            ([], []) => Reason::DefaultAllow,
+            ([], _) => Reason::OptedIn,
+            _ => Reason::Overridden,
+        };
+        for &token in self.tokens.iter().filter(|token| !consenting.contains(token)) {
+            let may_be_covered = !overridden.contains(&token);
+            if may_be_covered && self.addresses_cover(token, &consenting) {
+                continue;
+            }
+            if self.is_unconfirmed(token) {
+                return Reason::Unconfirmed;
+            }
+            let is_covered = may_be_covered && self.account_covers(token, &consenting);
+            if !is_covered && self.denies_by_default(token, region) {
+                reason = Reason::DefaultDeny;
+            }
         }
+        reason
+    }
+
+    /// Returns whether the consents of the addresses count for another identifier.
+    fn addresses_cover(&self, token: Token, consenting: &[Token]) -> bool {
+        let has_personal_consent = consenting.iter().any(|one| one.id.kind().is_personal());
+        let covers = |&address: &Token| {
+            consenting.contains(&address)
+                && self.consents(address).any(|consent| {
+                    consent.may_count_for(token)
+                        && (has_personal_consent || self.is_by_person(consent, address))
+                })
+        };
+        !self.addresses.is_empty() && self.addresses.iter().all(covers)
+    }
+
+    /// Returns whether an account's consent counts for one of its email addresses or numbers.
+    fn account_covers(&self, token: Token, consenting: &[Token]) -> bool {
+        let accounts = consenting.iter().filter(|one| one.id.kind() == Type::Account);
+        self.addresses.is_empty()
+            && matches!(token.id.kind(), Type::Email | Type::Phone)
+            && accounts.map(|account| self.view.person(*account)).any(|person| {
+                person.contains(&token) || self.view.attached(&person).contains(&token)
+            })
+    }
+
+    /// "Regional defaults": the stricter region applies, or the strictest if none is known.
+    fn denies_by_default(&self, token: Token, region: Option<Region>) -> bool {
+        let own = Token { space: self.view.space, ..token };
+        let regions = [region, self.view.model.regions.get(&own).copied()];
+        let is_strict = regions == [None, None] || regions.contains(&Some(Region::Germany));
+        self.purpose == Purpose::Profiling || self.purpose == Purpose::Sms && is_strict
     }
 }

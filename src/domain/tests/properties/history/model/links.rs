@@ -1,241 +1,147 @@
-//! "Linked identifiers" and "Parent and child namespaces".
+//! Creates and removes links, and marks identifiers.
 
-use super::super::steps::{Id, Outcome, SPACES, Space};
-use super::{Holder, Kind, Model, Request, Statement, own, reach::Attachment};
+use super::super::steps::{Id, Outcome, SPACES, Space, Type};
+use super::lists::Imports;
+use super::{Model, Request, Token};
+use crate::Mark;
 
-/// A set with one bit for each identifier of the family, and for each one that is not shared.
-pub(super) type Members = u32;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
-    Requests,
-    /// A row, with the index of its import unless it was appended.
-    Row(Option<usize>),
+#[derive(Clone)]
+pub struct Link {
+    /// Two tokens of one namespace, sorted.
+    pub ends: [Token; 2],
+    /// The imports whose rows made the link, unless requests made it.
+    pub imports: Option<Imports>,
 }
 
-/// Identifiers that one source has linked. They stay linked to each other if one of them leaves.
-#[derive(Clone)]
-pub(super) struct Link {
-    pub source: Source,
-    pub holders: Vec<Holder>,
+impl Link {
+    pub fn space(&self) -> Space {
+        self.ends[0].space
+    }
 }
 
 impl Model {
-    pub(super) fn member(&self, holder: Holder) -> Members {
-        let (space, id) = (holder.space as usize, holder.id as usize);
-        let is_shared = holder.is_borrowed || self.is_child[space] && self.is_shared[space][id];
-        1 << if is_shared { id } else { 8 * space + id }
+    /// Returns whether there is a link or a shared token that an earlier state lacked.
+    pub fn has_new_link(&self, before: &Self) -> bool {
+        self.shared != before.shared
+            || self.links.iter().any(|new| before.links.iter().all(|old| old.ends != new.ends))
     }
 
-    pub(super) fn members(&self, holders: impl Iterator<Item = Holder>) -> Members {
-        holders.fold(0, |all, holder| all | self.member(holder))
+    /// Returns whether a child has shared a marked token since an earlier state. The mark then also
+    /// applies to the family's links.
+    pub fn has_shared_mark(&self, before: &Self) -> bool {
+        self.shared.difference(&before.shared).any(|token| self.marks.contains_key(token))
     }
 
-    /// Returns the members that an identifier's token names. In a child, the token is extended.
-    pub(super) fn extended(&self, space: Space, id: Id) -> Members {
-        self.member(own(space, id)) | Members::from(self.is_child[space as usize]) << id as usize
-    }
-
-    /// Returns the request's identifiers in its namespace and, if it has values, in the children.
-    pub(super) fn named(&self, request: &Request) -> Vec<Holder> {
+    /// Returns the request's tokens in its namespace and, if it has values, in the children.
+    pub(super) fn supplied_tokens(&self, request: Request) -> Vec<Token> {
         let spaces = SPACES.into_iter().filter(|space| {
             *space == request.space || request.by_value && self.is_within(*space, request.space)
         });
-        spaces.flat_map(|space| request.ids.iter().map(move |id| own(space, *id))).collect()
+        spaces.flat_map(|space| Request { space, ..request }.tokens()).collect()
     }
 
-    pub(super) fn find_persons(&mut self) {
-        self.detach_unlisted();
-        self.links.retain(|link| link.holders.len() > 1);
-        self.persons.clear();
-        for link in &self.links {
-            let person = self.linked(self.members(link.holders.iter().copied()));
-            self.persons.retain(|other| other & person == 0);
-            self.persons.push(person);
-            let count = |id: Id| {
-                let bits = SPACES.iter().map(|space| 1 << (8 * *space as usize + id as usize));
-                bits.filter(|bit| person & bit != 0).count()
-            };
-            // An account that a child has not shared is distinct from the family's.
-            let accounts = count(Id::Account) + count(Id::OtherAccount);
-            self.may_be_contested |= count(Id::Phone) > 0 && accounts > 1;
-        }
-    }
-
-    /// Returns the members and all that are linked to them.
-    pub(super) fn linked(&self, members: Members) -> Members {
-        let persons = self.persons.iter().filter(|person| *person & members != 0);
-        persons.fold(members, |all, person| all | person)
-    }
-
-    /// Adds the members that are linked, and the hash of a linked number.
-    pub(super) fn reach(&self, members: Members) -> Members {
-        let mut reach = self.linked(members);
-        for &space in &self.with_digits {
-            if reach & self.member(own(space, Id::Phone)) != 0 {
-                reach |= self.member(own(space, Id::Digits));
+    /// "Subject tokens cannot be converted": a child shares the tokens that a write supplies.
+    pub(super) fn share(&mut self, request: Request) {
+        for token in self.supplied_tokens(request) {
+            if self.children.contains(&token.space) {
+                self.shared.insert(token);
             }
-        }
-        reach
-    }
-
-    /// Lets everyone keep each opt-out that applied `before` and has lost its source.
-    pub(super) fn keep(&mut self, before: &Self) {
-        self.find_persons();
-        let mut kept = Vec::new();
-        for holder in self.holders() {
-            for old in before.sources(holder.space, before.member(holder)) {
-                let mut remaining = self.sources(holder.space, self.member(holder));
-                let new = Statement { holder, kept_at: Some(self.now), ..old };
-                if !remaining.any(|one| one == old)
-                    && !self.has_forgotten(holder, old.at)
-                    && !kept.contains(&new)
-                {
-                    kept.push(new);
-                }
-            }
-        }
-        self.statements.extend(kept);
-    }
-
-    /// A child that leaves keeps only what applies to its own tokens.
-    pub(super) fn detach(&mut self, space: Space) {
-        let before = self.clone();
-        self.is_child[space as usize] = false;
-        self.statements.retain(|one| !(one.holder.space == space && one.holder.is_borrowed));
-        self.erased_at.retain(|holder, _| !(holder.space == space && holder.is_borrowed));
-        self.keep(&before);
-    }
-
-    /// Returns whether an opt-out to keep is hidden by one that can still be removed: a newer one,
-    /// or a device's own entry from the same row. The state stores only the latter.
-    pub(super) fn is_inexact_detach(&self, space: Space) -> bool {
-        let mut after = self.clone();
-        after.now += 1;
-        after.detach(space);
-        let is_new = |one: &&Statement| one.kept_at == Some(after.now);
-        after.statements.iter().filter(is_new).any(|kept| {
-            let sources = after.sources(kept.holder.space, after.member(kept.holder));
-            let same = sources.filter(|one| (one.purpose, one.kind) == (kept.purpose, kept.kind));
-            let newest = same.max_by_key(|one| (one.at, !is_new(&one))).unwrap();
-            let is_hidden_by_newer = !is_new(&&newest)
-                && (newest.holder != kept.holder || matches!(kept.kind, Kind::Entry(..)));
-            let is_same_row =
-                |one: &Statement| matches!(one.kind, Kind::Entry(..)) && one.at == kept.at;
-            is_hidden_by_newer
-                || kept.holder.id == Id::Device && after.of(kept.holder).any(is_same_row)
-        })
-    }
-
-    /// A child shares the identifiers that a write names.
-    pub(super) fn share(&mut self, request: &Request) {
-        for Holder { space, id, .. } in self.named(request) {
-            self.is_shared[space as usize][id as usize] |= self.is_child[space as usize];
-            if id == Id::Phone && request.ids.len() > 1 {
-                for outer in SPACES {
-                    if self.is_within(space, outer) && !self.with_digits.contains(&outer) {
-                        self.with_digits.push(outer);
-                    }
-                }
+            if token.id == Id::Phone && request.ids.len() > 1 {
+                self.with_digits.extend([token.space, self.root(token.space)]);
             }
         }
     }
 
-    pub(super) fn share_and_link(&mut self, request: &Request) {
+    pub(super) fn without_placeholders(&self, request: Request) -> Vec<Token> {
+        let view = self.view(request.space, request.ids);
+        let mut tokens = request.tokens();
+        tokens.retain(|token| !view.is_placeholder(view.resolve(*token)));
+        tokens
+    }
+
+    pub(super) fn share_and_link(&mut self, request: Request) {
         self.share(request);
-        self.attach(None, &request.holders().collect::<Vec<_>>());
-        self.link_named(Source::Requests, request.holders().collect());
+        self.link(&self.without_placeholders(request), None);
     }
 
-    /// "A placeholder is nobody": links the identifiers of a request or a row.
-    pub(super) fn link_named(&mut self, source: Source, mut holders: Vec<Holder>) {
-        holders.retain(|holder| !self.is_placeholder(*holder));
-        if let Some(phone) = holders.iter().find(|one| one.id == Id::Phone) {
-            self.may_be_contested |= holders.len() > 1 && self.has_linked_phone;
-            self.has_linked_phone |= holders.iter().any(|one| one != phone);
+    /// Rule 2: links each pair of the tokens. The first pair counts as the most recent one.
+    pub(super) fn link(&mut self, tokens: &[Token], imports: Option<Imports>) {
+        let is_personal = |token: &Token| token.id.kind().is_personal();
+        let names_person = tokens.iter().any(is_personal);
+        for (index, &one) in tokens.iter().enumerate().rev() {
+            for &other in tokens[index + 1..].iter().rev() {
+                if !names_person || is_personal(&one) || is_personal(&other) {
+                    self.add_link(Link { ends: [one.min(other), one.max(other)], imports });
+                }
+            }
         }
-        self.link(source, holders);
     }
 
-    pub(super) fn is_placeholder(&self, holder: Holder) -> bool {
-        self.placeholders
-            .iter()
-            .any(|one| one.id == holder.id && self.is_within(holder.space, one.space))
-    }
-
-    /// "Subject tokens cannot be converted": an unlink in a child finds the parent's mark only if
-    /// the identifier is shared.
-    fn has_known_mark(&self, holder: Holder) -> bool {
-        self.placeholders.contains(&holder)
-            || self.is_placeholder(holder)
-                && self.member(holder) == self.member(own(Space::Company, holder.id))
-    }
-
-    /// A new placeholder loses its links, if it has any.
-    pub(super) fn mark(&mut self, request: &Request, is_placeholder: bool) -> Outcome {
-        let holder = own(request.space, request.ids[0]);
-        let is_new = if is_placeholder {
-            self.placeholders.insert(holder)
-        } else {
-            self.placeholders.remove(&holder)
-        };
-        if is_new && is_placeholder {
-            let may_be_contested = self.may_be_contested;
-            let _ = self.unlink(request, false, false);
-            self.may_be_contested = may_be_contested;
+    fn add_link(&mut self, mut link: Link) {
+        let list = |link: &Link| link.imports.map(|imports| imports.list);
+        let is_same = |old: &Link| old.ends == link.ends && list(old) == list(&link);
+        if let Some(index) = self.links.iter().position(is_same) {
+            let old = self.links.remove(index);
+            link.imports = link.imports.zip(old.imports).map(|(new, old)| new.union(old));
         }
-        is_new.then_some(()).ok_or("LINK_INVALID")
+        self.links.push(link);
     }
 
-    /// A namespace's requests are one source, and each row is another.
-    pub(super) fn link(&mut self, source: Source, mut holders: Vec<Holder>) {
-        holders.retain(|holder| holder.id.is_linkable());
-        let is_joined = |link: &mut Link| {
-            [source, link.source] == [Source::Requests; 2]
-                && link.holders.iter().any(|one| holders.contains(one))
-        };
-        let joined: Vec<_> = self.links.extract_if(.., is_joined).collect();
-        holders.extend(joined.into_iter().flat_map(|link| link.holders));
-        holders.sort_unstable();
-        holders.dedup();
-        self.links.push(Link { source, holders });
+    /// Deletes the links that match a predicate, which receives their namespace and resolved ends.
+    pub(super) fn delete_links(&mut self, is_deleted: impl Fn(Space, [Token; 2]) -> bool) {
+        let mut links = std::mem::take(&mut self.links);
+        links.retain(|link| !is_deleted(link.space(), link.ends.map(|end| self.resolve(end))));
+        self.links = links;
     }
 
-    /// "Unlinking": removes the links of the namespace and of its children.
-    pub(super) fn unlink(&mut self, request: &Request, keeps: bool, together: bool) -> Outcome {
-        let (before, named) = (self.clone(), self.members(request.holders()));
-        let is_named = |one: &Holder| {
-            before.member(*one) & named != 0 && before.is_within(one.space, request.space)
+    /// Rule 8: removes links in the namespace and in its children.
+    pub(super) fn unlink(&mut self, request: Request, keeps: bool, together: bool) -> Outcome {
+        let before = self.clone();
+        let view = before.view(request.space, &[]);
+        let named: Vec<_> = request.ids.iter().map(|id| view.token(*id)).collect();
+        let is_device = |token: Token| token.id.kind() == Type::Device;
+        let is_affected = |space, ends: [Token; 2]| {
+            before.is_within(space, request.space)
+                && ends.iter().any(|end| named.contains(end))
+                && !(together && ends.into_iter().any(is_device))
         };
-        let person = self.linked(self.members(request.holders().take(1)));
-        // An owner keeps its devices unless it is marked.
-        let is_detached = |one: &Attachment| {
-            !together
-                && (is_named(&one.device)
-                    || is_named(&one.owner) && before.has_known_mark(one.owner))
-        };
-        if !self.links.iter().flat_map(|link| &link.holders).any(is_named)
-            && !self.attachments.iter().any(is_detached)
-            || together && named & !person != 0
-        {
+        let has_link = (before.links.iter())
+            .any(|link| is_affected(link.space(), link.ends.map(|end| before.resolve(end))));
+        let connected = view.connected(named[0], |token| !is_device(token));
+        if !has_link || together && !named.iter().all(|token| connected.contains(token)) {
             return Err("LINK_INVALID");
         }
-        self.attachments.retain(|one| !is_detached(one));
-        for Link { source, holders } in std::mem::take(&mut self.links) {
-            let (named, others) = holders.into_iter().partition(is_named);
-            self.link(source, others);
-            if together {
-                self.link(source, named);
-            }
-        }
+        self.delete_links(|space, ends| {
+            is_affected(space, ends) && !(together && ends.iter().all(|end| named.contains(end)))
+        });
         if together {
-            self.link_named(Source::Requests, request.holders().collect());
-        } else {
-            self.may_be_contested |= request.ids.contains(&Id::Phone);
+            for address in connected.into_iter().filter(|token| token.id.kind() == Type::Email) {
+                let accounts = view.neighbors(address).filter(|one| one.id.kind() == Type::Account);
+                let sides: Vec<_> = accounts.map(|account| named.contains(&account)).collect();
+                if sides.contains(&true) && sides.contains(&false) {
+                    self.marks.insert(Token { space: request.space, ..address }, Mark::Shared);
+                }
+            }
         }
         if keeps {
             self.keep(&before);
         }
+        Ok(())
+    }
+
+    /// Rule 3. A mark must change something, and a new placeholder loses its links.
+    pub(super) fn set_mark(&mut self, request: Request, mark: Mark) -> Outcome {
+        let token = request.tokens()[0];
+        let view = self.view(request.space, &[]);
+        let ends_crowd = mark == Mark::Personal && view.is_crowd(view.resolve(token));
+        if mark == self.marks.get(&token).copied().unwrap_or(Mark::Personal) && !ends_crowd {
+            return Err("LINK_INVALID");
+        }
+        if mark == Mark::Placeholder {
+            // It may have no links.
+            let _ = self.unlink(request, false, false);
+        }
+        self.marks.insert(token, mark);
         Ok(())
     }
 }

@@ -1,181 +1,175 @@
 //! "Undoing an import", and "Import a list again" in `docs/guides/import-and-scrub.md`.
 
-use super::super::steps::{Action, Ago, Id, List, Outcome, Purpose, Space};
-use super::{Kind, Model, Request, Statement, links::Source, own};
+use super::super::steps::{Action, Ago, List, Outcome, Purpose, Space, Type};
+use super::{Kind, Model, Request, Statement};
 use crate::limits::MAX_CONTRIBUTIONS;
 
 #[derive(Clone)]
-pub(super) struct Import {
-    list: Kind,
-    ids: Vec<Id>,
+pub struct Import {
+    list: (Space, List),
     is_undone: bool,
 }
 
-/// One identifier of a row.
+/// The imports of one list that contained a row.
 #[derive(Clone, Copy)]
-pub(super) struct Row {
-    /// The entry that this row alone would create.
-    pub entry: Statement,
+pub struct Imports {
+    pub list: (Space, List),
+    /// The indexes of the first and the last import, or `None` if the row was appended.
+    range: Option<(usize, usize)>,
+}
+
+impl Imports {
+    pub fn union(self, other: Self) -> Self {
+        let ranges = self.range.zip(other.range);
+        Self { range: ranges.map(|(one, other)| (one.0.min(other.0), one.1.max(other.1))), ..self }
+    }
+
+    /// A repeated row stays until the list's imports in between are undone too.
+    fn are_undone(self, imports: &[Import]) -> bool {
+        self.range.is_some_and(|(first, last)| {
+            imports[first..=last].iter().all(|import| import.list != self.list || import.is_undone)
+        })
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Row {
+    at: u64,
     is_dated: bool,
-    import: Option<usize>,
+    imports: Imports,
+}
+
+/// An identifier's opt-out or bounce for one purpose in one list.
+#[derive(Clone)]
+pub struct Entry {
+    pub statement: Statement,
+    rows: Vec<Row>,
+}
+
+impl Entry {
+    /// Adds a row, or merges it with the row that it repeats. An undated row repeats only rows
+    /// after `opted_in_at`.
+    fn add(&mut self, new: Row, opted_in_at: Option<u64>) {
+        let rows = &mut self.rows;
+        if new.is_dated && new.imports.range.is_none() && rows.iter().all(|row| row.at <= new.at) {
+            rows.clear();
+        }
+        let repeated = rows.iter_mut().enumerate().find(|(index, row)| {
+            let is_first = *index == 0;
+            let is_outranked =
+                is_first && row.imports.range.is_none() && (!new.is_dated || new.at < row.at);
+            is_outranked || (is_first || !row.is_dated) && opted_in_at.is_some_and(|at| at < row.at)
+        });
+        match repeated {
+            Some((_, row)) => row.imports = row.imports.union(new.imports),
+            None => rows.push(new),
+        }
+        if rows.len() > MAX_CONTRIBUTIONS {
+            let second = rows.remove(1);
+            rows[0].at = rows[0].at.max(second.at);
+            rows[0].imports = rows[0].imports.union(second.imports);
+        }
+        self.update();
+    }
+
+    /// An entry has the date of its first row, or the latest date that a later row gives.
+    fn update(&mut self) {
+        let dated = self.rows.iter().filter(|row| row.is_dated).chain(self.rows.first());
+        self.statement.at = dated.map(|row| row.at).max().unwrap_or(0);
+    }
 }
 
 impl List {
+    /// Returns the list in which the rows are stored.
     fn name(self) -> Self {
         if self == Self::Bounces { Self::Crm } else { self }
-    }
-}
-
-impl Kind {
-    /// Returns whether this is an opt-out or a bounce in a list.
-    pub(super) fn is_in(self, list: Self) -> bool {
-        matches!(self, Self::Entry(space, own) if Self::Entry(space, own.name()) == list)
-    }
-}
-
-impl Row {
-    fn is_for(&self, entry: &Statement) -> bool {
-        entry.is_stated(self.entry.holder, self.entry.purpose) && entry.kind == self.entry.kind
     }
 }
 
 impl Model {
     pub(super) fn add_row(
         &mut self,
-        request: &Request,
+        request: Request,
         action: Action,
         list: List,
         purpose: Purpose,
         ago: Option<Ago>,
     ) {
-        let kind = Kind::Entry(request.space, list);
-        let import = matches!(action, Action::Import(..)).then_some(self.imports.len());
-        self.imports.extend(import.map(|_| Import {
-            list: Kind::Entry(request.space, list.name()),
-            ids: request.ids.to_vec(),
-            is_undone: false,
-        }));
-        let is_dated = ago.is_some() && !matches!(action, Action::AppendIfNew(..));
-        // An address's first bounce repeats its opt-out on the same list, unless it has a date.
-        let entry_at = |list| {
-            let mut entries = self.of(own(request.space, request.ids[0]));
-            entries
-                .find(|one| {
-                    one.is_stated(one.holder, purpose)
-                        && one.kind == Kind::Entry(request.space, list)
-                })
-                .map(|one| one.at)
-        };
-        let listed_at = if list == List::Bounces && entry_at(list).is_none() {
-            entry_at(List::Crm)
-        } else {
-            None
-        };
-        let at = ago.map_or(listed_at.unwrap_or(self.now), |ago| ago.before(self.now));
+        let mut imports = Imports { list: (request.space, list.name()), range: None };
+        if matches!(action, Action::Import(..)) {
+            imports.range = Some((self.imports.len(), self.imports.len()));
+            self.imports.push(Import { list: imports.list, is_undone: false });
+        }
         self.share(request);
-        self.find_persons();
-        let opted_in_at = self.last_opt_in_of_heirs(request, purpose);
-        for holder in request.holders() {
-            let entry = Statement { at, holder, purpose, kind, kept_at: None };
-            // A row without a date repeats the first row or an undated one, and takes its position.
-            let earlier = self.rows.iter().enumerate().filter(|(_, row)| row.is_for(&entry));
-            let repeated = earlier.enumerate().find(|(nth, (_, row))| {
-                ago.is_none() && (*nth == 0 || !row.is_dated) && row.entry.at > opted_in_at
+        let at = ago.map_or(self.now, |ago| ago.before(self.now));
+        let is_dated = ago.is_some() && !matches!(action, Action::AppendIfNew(..));
+        let opted_in_at = ago.is_none().then(|| self.last_opt_in(request, purpose));
+        for statement in self.statements_of(request, Kind::Entry(list), purpose, at) {
+            let mut row = Row { at, is_dated, imports };
+            let is_anonymous = statement.is_anonymous;
+            let index = self.find_entry(&statement, list).unwrap_or_else(|| {
+                // An undated first bounce repeats the address's opt-out in the same list.
+                if let (None, Some(index)) = (ago, self.find_entry(&statement, list.name())) {
+                    row.at = self.entries[index].statement.at;
+                }
+                self.entries.push(Entry { statement, rows: Vec::new() });
+                self.entries.len() - 1
             });
-            let (index, entry) = repeated
-                .map_or((self.rows.len(), entry), |(_, (index, row))| (index + 1, row.entry));
-            self.rows.insert(index, Row { entry, is_dated, import });
+            let entry = &mut self.entries[index];
+            // Only a row that changes an entry makes it anonymous, and an undo does not reverse that.
+            entry.statement.is_anonymous |= is_anonymous && is_dated && at > entry.statement.at;
+            entry.add(row, opted_in_at);
         }
-        self.with_lists.insert(request.space);
-        self.date_entries();
-        let known: Vec<_> = request.holders().filter(|one| !self.is_forgotten(*one)).collect();
-        self.attach(Some(kind), &known);
-        self.link_named(Source::Row(import), known);
+        let mut linked = self.without_placeholders(request);
+        linked.retain(|token| !self.is_forgotten(request.space, *token));
+        self.link(&linked, Some(imports));
     }
 
-    fn last_opt_in_of_heirs(&self, request: &Request, purpose: Purpose) -> u64 {
-        let named = self.members(request.holders());
-        let opt_ins = self.statements.iter().filter(|one| {
-            one.opts_in()
+    /// Returns the index of the entry that a list has for a statement's holder and purpose.
+    fn find_entry(&self, statement: &Statement, list: List) -> Option<usize> {
+        self.entries.iter().position(|Entry { statement: old, .. }| {
+            (old.holder, old.purpose, old.kind)
+                == (statement.holder, statement.purpose, Kind::Entry(list))
+        })
+    }
+
+    /// Returns the date of the last opt-in that could revoke a row's opt-out, or 0.
+    fn last_opt_in(&self, request: Request, purpose: Purpose) -> u64 {
+        let view = self.view(request.space, &[]);
+        let holders = request.ids.iter().map(|id| view.token(*id)).flat_map(|token| {
+            let linked = view.connected(token, |other| other.id.kind() != Type::Device);
+            linked.into_iter().chain([token])
+        });
+        let opt_ins = holders.flat_map(|holder| view.statements(holder)).filter(|one| {
+            one.kind.opts_in()
                 && purpose.covers(one.purpose)
-                && self.is_within(one.holder.space, request.space)
-                && self.reach(self.member(one.holder)) & named != 0
+                && self.is_within(one.space, request.space)
         });
-        opt_ins.map(|one| one.at).max().unwrap_or(0)
+        opt_ins.map(|opt_in| opt_in.at).max().unwrap_or(0)
     }
 
-    /// An entry has the date of its first row, or the latest date that a later row gives.
-    fn date_entries(&mut self) {
-        self.statements.retain(|one| one.kept_at.is_some() || !matches!(one.kind, Kind::Entry(..)));
-        for row in &self.rows {
-            match self.statements.iter_mut().find(|entry| row.is_for(entry)) {
-                None => self.statements.push(row.entry),
-                Some(entry) if row.is_dated => entry.at = entry.at.max(row.entry.at),
-                Some(_) => {}
-            }
-        }
-    }
-
-    /// Removes the identifiers' own and kept entries for exactly this purpose, also in children.
-    pub(super) fn leave_list(
-        &mut self,
-        request: &Request,
-        list: List,
-        purpose: Purpose,
-    ) -> Outcome {
-        let named = self.members(self.named(request).into_iter());
-        let mut entries = self.statements.clone();
-        entries.retain(|one| {
-            one.kind.is_in(Kind::Entry(request.space, list))
-                && one.purpose == purpose
-                && self.member(one.holder) & named != 0
+    /// Removes the identifiers' entries for exactly this purpose. Their links stay.
+    pub(super) fn leave_list(&mut self, request: Request, list: List, purpose: Purpose) -> Outcome {
+        let tokens = request.tokens();
+        let removed = self.entries.extract_if(.., |Entry { statement, .. }| {
+            tokens.contains(&statement.holder)
+                && statement.purpose == purpose
+                && matches!(statement.kind, Kind::Entry(own) if own.name() == list)
         });
-        self.statements.retain(|one| !entries.contains(one));
-        self.rows.retain(|row| !entries.iter().any(|entry| row.is_for(entry)));
-        entries.first().map(|_| ()).ok_or("NOT_LISTED")
-    }
-
-    /// A row creates no link for an erased identifier, but it can repeat one that its list has.
-    pub(super) fn repeats_erased_link(&self, space: Space, ids: &[Id]) -> bool {
-        let rows = self.links.iter().filter(|link| link.source != Source::Requests);
-        let is_named = |holder| ids.iter().any(|id| own(space, *id) == holder);
-        ids.len() > 1
-            && rows
-                .flat_map(|link| &link.holders)
-                .any(|one| is_named(*one) && self.is_forgotten(*one))
-    }
-
-    fn remaining_import(&self, back: usize) -> Option<usize> {
-        (0..self.imports.len()).rev().filter(|index| !self.imports[*index].is_undone).nth(back)
+        if removed.count() == 0 { Err("NOT_LISTED") } else { Ok(()) }
     }
 
     pub(super) fn undo(&mut self, back: usize) {
-        if let Some(index) = self.remaining_import(back) {
-            self.imports[index].is_undone = true;
-            self.rows.retain(|row| row.import != Some(index));
-            self.links.retain(|link| link.source != Source::Row(Some(index)));
-            self.date_entries();
+        let mut remaining = self.imports.iter_mut().rev().filter(|import| !import.is_undone);
+        if let Some(import) = remaining.nth(back) {
+            import.is_undone = true;
         }
-    }
-
-    /// Returns whether an undo would leave an import between two undone ones with a common
-    /// identifier, or whether the list may have combined its oldest rows.
-    pub(super) fn is_inexact_undo(&self, back: usize) -> bool {
-        let Some(index) = self.remaining_import(back) else {
-            return false;
-        };
-        let Import { list, ids, .. } = &self.imports[index];
-        let rows = self.rows.iter().filter(|row| row.entry.kind.is_in(*list));
-        let is_crowded = |id: &Id| {
-            rows.clone().filter(|row| row.entry.holder.id == *id).count() > MAX_CONTRIBUTIONS
-        };
-        ids.iter().any(is_crowded)
-            || self.imports.iter().enumerate().any(|(at, other)| {
-                let mut between = self.imports[at.min(index)..at.max(index)].iter().skip(1);
-                other.is_undone
-                    && other.list == *list
-                    && other.ids.iter().any(|id| ids.contains(id))
-                    && between.any(|one| one.list == *list && !one.is_undone)
-            })
+        let is_undone = |imports: Imports| imports.are_undone(&self.imports);
+        self.links.retain(|link| !link.imports.is_some_and(is_undone));
+        for entry in &mut self.entries {
+            entry.rows.retain(|row| !is_undone(row.imports));
+            entry.update();
+        }
+        self.entries.retain(|entry| !entry.rows.is_empty());
     }
 }

@@ -1,82 +1,106 @@
-//! The rules of `docs/design/decisions.md` and the pages that it links. Quoted titles refer to
-//! their sections.
+//! The rules of `docs/design/decisions.md`. Rule numbers and quoted titles refer to that page.
 //!
-//! The model stores only statements and the sources of links. It never stores an inherited opt-out:
-//! [`Model::sources`] finds them for each check.
+//! The model stores statements and pairwise links, and evaluates each check from scratch. It has
+//! one answer for every check of every history.
 
 mod checks;
-mod erasure;
-mod last_word;
 mod links;
 mod lists;
-mod reach;
+mod opt_outs;
+mod removals;
 mod statements;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use self::{checks::strictest, last_word::reasons};
-use super::steps::{
-    Action, BEGIN, HOUR, IDS, Id, List, Outcome, Purpose, Region, SPACES, Space, Step,
-};
+use super::steps::{Action, BEGIN, HOUR, Id, List, Outcome, Purpose, Region, Space, Step, Type};
+use crate::Mark;
 
-/// An identifier in a namespace.
+/// The subject token that a namespace issues for an identifier.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Holder {
+struct Token {
     space: Space,
     id: Id,
-    /// Whether this is the parent's token, which a child uses until it has shared the identifier.
-    is_borrowed: bool,
-}
-
-fn own(space: Space, id: Id) -> Holder {
-    Holder { space, id, is_borrowed: false }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     OptOut,
     Signal,
-    /// An entry in a namespace's list.
-    Entry(Space, List),
-    /// The part of a broader opt-out that a relative or a device inherits.
-    Part,
-    /// The opt-out that an erasure leaves.
+    Entry(List),
+    /// An opt-out that its holder would otherwise have lost (rule 8).
+    Kept,
+    /// A kept part of a broader opt-out, which an opt-in to any ancestor revokes.
+    KeptPart,
     Erasure,
-    OptIn {
-        until: Option<u64>,
-    },
+    OptIn,
+    /// An account's opt-in that counts for its address or number (rule 5).
+    AccountOptIn,
     Unconfirmed,
+    /// An unconfirmed opt-in that does not deny, because an earlier preference still applies.
+    Pending,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+impl Kind {
+    /// Returns whether a statement of this kind is an opt-out that follows links.
+    fn opts_out(self) -> bool {
+        self.is_kept()
+            || matches!(self, Self::OptOut | Self::Signal | Self::Entry(_)) && !self.is_bounce()
+    }
+
+    fn is_kept(self) -> bool {
+        matches!(self, Self::Kept | Self::KeptPart)
+    }
+
+    fn is_bounce(self) -> bool {
+        self == Self::Entry(List::Bounces)
+    }
+
+    fn opts_in(self) -> bool {
+        matches!(self, Self::OptIn | Self::AccountOptIn)
+    }
+
+    fn awaits_confirmation(self) -> bool {
+        matches!(self, Self::Unconfirmed | Self::Pending)
+    }
+}
+
+#[derive(Clone)]
 struct Statement {
-    at: u64,
-    holder: Holder,
-    purpose: Purpose,
+    space: Space,
+    /// A child uses the parent's token for an identifier that it has not shared.
+    holder: Token,
     kind: Kind,
-    /// The time at which the holder kept it, unless a request or a row stated it.
-    kept_at: Option<u64>,
+    purpose: Purpose,
+    at: u64,
+    /// The expiry of an opt-in.
+    until: Option<u64>,
+    /// The accounts and addresses that the request named besides the holder, without placeholders.
+    named: Vec<Token>,
+    is_anonymous: bool,
 }
 
 impl Statement {
-    fn is_inheritable(&self) -> bool {
-        matches!(self.kind, Kind::OptOut | Kind::Signal | Kind::Entry(..) | Kind::Part)
-            && !self.is_bounce()
+    /// Returns a statement that the cluster makes itself.
+    fn new(space: Space, holder: Token, kind: Kind, purpose: Purpose, at: u64) -> Self {
+        let named = Vec::new();
+        Self { space, holder, kind, purpose, at, until: None, named, is_anonymous: false }
     }
 
-    fn is_bounce(&self) -> bool {
-        matches!(self.kind, Kind::Entry(_, List::Bounces))
+    /// Returns whether this opt-in is newer than another statement, and at least as specific.
+    fn revokes(&self, other: &Self) -> bool {
+        self.at > other.at && (other.purpose.covers(self.purpose) || other.kind == Kind::KeptPart)
     }
 
-    fn opts_in(&self) -> bool {
-        matches!(self.kind, Kind::OptIn { .. })
-    }
-
-    fn is_stated(&self, holder: Holder, purpose: Purpose) -> bool {
-        self.purpose == purpose && self.holder == holder && self.kept_at.is_none()
+    /// Rule 6: an opt-in that named an account does not count for an account in a check. The named
+    /// account has the opt-in itself.
+    fn may_count_for(&self, token: Token) -> bool {
+        let is_account = |token: &Token| token.id.kind() == Type::Account;
+        !is_account(&token) || !self.named.iter().chain([&self.holder]).any(is_account)
     }
 }
 
+#[derive(Clone, Copy)]
 struct Request<'a> {
     space: Space,
     ids: &'a [Id],
@@ -84,87 +108,37 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
-    fn holders(&self) -> impl Iterator<Item = Holder> {
-        self.ids.iter().map(|id| own(self.space, *id))
+    fn tokens(&self) -> Vec<Token> {
+        self.ids.iter().map(|&id| Token { space: self.space, id }).collect()
     }
 }
 
 #[derive(Clone, Default)]
 pub struct Model {
     now: u64,
+    /// The statements that are not in a list.
     statements: Vec<Statement>,
-    links: Vec<links::Link>,
-    /// The members of each person, which follow from `links`.
-    persons: Vec<links::Members>,
-    attachments: Vec<reach::Attachment>,
-    rows: Vec<lists::Row>,
+    entries: Vec<lists::Entry>,
     imports: Vec<lists::Import>,
-    /// Whether each namespace is a child of `Company`.
-    is_child: [bool; SPACES.len()],
-    has_left: [bool; SPACES.len()],
-    /// Whether each namespace has shared each identifier as a child.
-    is_shared: [[bool; IDS.len()]; SPACES.len()],
+    /// The links, with the most recently named one last.
+    links: Vec<links::Link>,
+    marks: BTreeMap<Token, Mark>,
+    regions: BTreeMap<Token, Region>,
+    /// The children of `Company`.
+    children: BTreeSet<Space>,
+    /// The tokens that a write in a child has supplied together with the parent's.
+    shared: BTreeSet<Token>,
     /// The namespaces that know that `Phone` ends in `Digits`.
-    with_digits: Vec<Space>,
-    with_lists: BTreeSet<Space>,
-    last_opt_out: u64,
-    regions: [[Option<Region>; IDS.len()]; SPACES.len()],
-    /// The other identifiers that each holder's last opt-in to a purpose named.
-    companions: BTreeMap<(Holder, Purpose), Vec<Id>>,
-    placeholders: BTreeSet<Holder>,
-    /// Whether `Phone` was unlinked, or may have connected two people.
-    may_be_contested: bool,
-    has_linked_phone: bool,
-    erased_at: BTreeMap<Holder, u64>,
+    with_digits: BTreeSet<Space>,
+    /// The time at which a namespace last deleted a token's data.
+    deleted_at: BTreeMap<(Space, Token), u64>,
     /// The namespace and the end of each override.
     overrides: Vec<(Space, u64)>,
 }
 
 impl Model {
     pub fn new() -> Self {
-        Self { now: BEGIN, is_child: SPACES.map(|space| space == Space::Brand), ..Self::default() }
-    }
-
-    /// "Exceptions": returns the reason if the model cannot predict a step's effect.
-    pub fn exception(&self, step: &Step) -> Option<&'static str> {
-        match *step {
-            Step::Attach(_)
-                if IDS.iter().any(|id| {
-                    let holder = own(Space::Company, *id);
-                    let member = self.member(holder);
-                    let is_from_child = |one: Statement| one.holder.space != Space::Company;
-                    self.is_forgotten(holder)
-                        && (self.reach(member) != member
-                            || self.sources(Space::Company, member).any(is_from_child))
-                }) =>
-            {
-                Some("new child and erased identifier")
-            }
-            Step::Attach(space) => (!self.is_child[space as usize]
-                && self.has_left[space as usize])
-                .then_some("returning child"),
-            Step::Detach(space) => self.is_inexact_detach(space).then_some("inexact detach"),
-            Step::Undo(back) => self.is_inexact_undo(back).then_some("inexact undo"),
-            Step::ByValue(space, ref ids, Action::OptIn(purpose, terms))
-            | Step::ByToken(space, ref ids, Action::OptIn(purpose, terms)) => {
-                let repeats = |id: &Id| self.may_keep_date(own(space, *id), purpose, terms);
-                ids.iter().all(repeats).then_some("repeated opt-in")
-            }
-            Step::ByValue(space, ref ids, Action::Mark { is_placeholder: false })
-            | Step::ByToken(space, ref ids, Action::Mark { is_placeholder: false }) => {
-                let holder = own(space, ids[0]);
-                let is_unmarked = holder.id == Id::Phone && !self.placeholders.contains(&holder);
-                (is_unmarked && self.may_be_contested).then_some("number that may be reused")
-            }
-            Step::ByValue(space, ref ids, action) | Step::ByToken(space, ref ids, action) => {
-                let is_row = matches!(
-                    action,
-                    Action::Import(..) | Action::Append(..) | Action::AppendIfNew(..)
-                );
-                (is_row && self.repeats_erased_link(space, ids)).then_some("repeated erased link")
-            }
-            _ => None,
-        }
+        Self { now: BEGIN, children: [Space::Brand].into(), ..Self::default() }
     }
 
     pub fn apply(&mut self, step: &Step) -> Outcome {
@@ -172,70 +146,93 @@ impl Model {
         match *step {
             Step::ByValue(space, ref ids, action) | Step::ByToken(space, ref ids, action) => {
                 let by_value = matches!(step, Step::ByValue(..));
-                self.act(&Request { space, ids, by_value }, action)?;
+                self.act(Request { space, ids, by_value }, action)?;
             }
             Step::Undo(back) => self.undo(back),
-            Step::Attach(space) => self.is_child[space as usize] = true,
-            Step::Detach(space) => {
-                self.has_left[space as usize] |= self.is_child[space as usize];
-                self.detach(space);
-            }
+            Step::Attach(space) => _ = self.children.insert(space),
+            Step::Detach(space) => self.detach(space),
             Step::Override(space, hours) => self.overrides.push((space, self.now + hours * HOUR)),
             Step::Wait(hours) => self.now += hours * HOUR,
         }
-        self.find_persons();
+        self.end_account_opt_ins();
         Ok(())
     }
 
-    fn act(&mut self, request: &Request, action: Action) -> Outcome {
+    fn act(&mut self, request: Request, action: Action) -> Outcome {
+        let now = self.now;
         match action {
-            Action::OptOut(purpose, region) => self.opt_out(request, purpose, region),
+            Action::OptOut(purpose, region) => self.opt_out(request, purpose, now, region),
+            Action::DatedOptOut(purpose, ago) => {
+                self.opt_out(request, purpose, ago.before(now), None);
+            }
             Action::OptIn(purpose, terms) => self.opt_in(request, purpose, terms)?,
+            Action::OptOutExcept(broad, narrow) => self.opt_out_except(request, broad, narrow),
             Action::AskToConfirm(purpose) => self.ask_to_confirm(request, purpose),
             Action::Signal => self.signal(request),
             Action::Link => self.share_and_link(request),
             Action::Unlink { keep_opt_outs, together } => {
                 self.unlink(request, keep_opt_outs, together)?;
             }
+            Action::Mark(mark) => self.set_mark(request, mark)?,
             Action::Import(list, purpose, ago)
             | Action::Append(list, purpose, ago)
             | Action::AppendIfNew(list, purpose, ago) => {
                 self.add_row(request, action, list, purpose, ago);
             }
-            Action::Mark { is_placeholder } => self.mark(request, is_placeholder)?,
             Action::LeaveList(list, purpose) => self.leave_list(request, list, purpose)?,
             Action::Erase { linked, related } => self.erase(request, linked, related),
         }
         Ok(())
     }
 
+    /// Returns whether a namespace is a child that has not shared its token for an identifier.
+    pub fn is_unshared(&self, space: Space, id: Id) -> bool {
+        self.children.contains(&space) && !self.shared.contains(&Token { space, id })
+    }
+
+    /// Returns whether a namespace has a statement or a link under its own token.
+    pub fn stores(&self, space: Space, id: Id) -> bool {
+        let token = Token { space, id };
+        self.all_statements().any(|statement| statement.holder == token)
+            || self.links.iter().any(|link| link.ends.contains(&token))
+    }
+
+    fn all_statements(&self) -> impl Iterator<Item = &Statement> {
+        self.statements.iter().chain(self.entries.iter().map(|entry| &entry.statement))
+    }
+
+    /// Returns the parent of a namespace, or the namespace itself if it has none.
+    fn root(&self, space: Space) -> Space {
+        if self.children.contains(&space) { Space::Company } else { space }
+    }
+
     /// Returns whether `space` is `outer` or one of its children.
     fn is_within(&self, space: Space, outer: Space) -> bool {
-        space == outer || self.is_child[space as usize] && outer == Space::Company
+        space == outer || self.root(space) == outer
     }
 
-    fn holders(&self) -> Vec<Holder> {
-        let mut holders = Vec::new();
-        for space in SPACES {
-            for id in IDS {
-                let borrowed = Holder { space, id, is_borrowed: true };
-                let is_used = self.is_child[space as usize]
-                    && (!self.is_shared[space as usize][id as usize]
-                        || self.of(borrowed).next().is_some());
-                holders.push(own(space, id));
-                holders.extend(is_used.then_some(borrowed));
-            }
+    /// Returns the token by which the family knows an identifier: the parent's, if it is shared.
+    fn resolve(&self, token: Token) -> Token {
+        if self.shared.contains(&token) {
+            Token { space: self.root(token.space), ..token }
+        } else {
+            token
         }
-        holders
     }
 
-    fn of(&self, holder: Holder) -> impl Iterator<Item = &Statement> {
-        self.statements.iter().filter(move |one| one.holder == holder)
+    /// Returns a namespace's statements about an identifier, without those in lists.
+    fn held_by(&self, space: Space, token: Token) -> impl Iterator<Item = &Statement> {
+        let token = self.resolve(token);
+        let all = self.statements.iter();
+        all.filter(move |one| one.space == space && self.resolve(one.holder) == token)
     }
 
-    /// Adds a statement, which replaces the holder's earlier one of the same kind.
-    fn state(&mut self, holder: Holder, purpose: Purpose, kind: Kind, at: u64) {
-        self.statements.retain(|old| !(old.is_stated(holder, purpose) && old.kind == kind));
-        self.statements.push(Statement { at, holder, purpose, kind, kept_at: None });
+    /// Deletes those of a namespace's statements about an identifier that match a predicate.
+    fn delete(&mut self, space: Space, token: Token, is_old: impl Fn(&Statement) -> bool) {
+        let mut statements = std::mem::take(&mut self.statements);
+        statements.retain(|one| {
+            !(one.space == space && is_old(one) && self.resolve(one.holder) == self.resolve(token))
+        });
+        self.statements = statements;
     }
 }

@@ -1,101 +1,237 @@
-//! "Opt-outs", "Opt-ins" and "Browser signals".
+//! Rules 1 and 5: opt-outs, signals and opt-ins.
 
-use super::super::steps::{GPC_PURPOSE, Id, Outcome, Purpose, Region, Terms};
-use super::{Holder, Kind, Model, Request, Statement};
+use super::super::steps::{GPC_PURPOSE, Outcome, Purpose, Region, Terms, Type};
+use super::opt_outs::{Evaluation, is_anonymous};
+use super::view::View;
+use super::{Kind, Model, Request, Statement, Token};
 use crate::fixtures::DAY;
 
-const LASTING_OPT_IN: Kind = Kind::OptIn { until: None };
-
 impl Model {
-    /// An opt-out counts from its arrival, also if it is a repeat. It does not record a region that
-    /// would turn a default DENY into an ALLOW.
-    pub(super) fn opt_out(&mut self, request: &Request, purpose: Purpose, region: Option<Region>) {
-        for holder in request.holders() {
-            self.statements
-                .retain(|old| !(old.is_stated(holder, purpose) && old.kind == LASTING_OPT_IN));
-            self.state(holder, purpose, Kind::OptOut, self.now);
+    /// Returns a request's statement for each of its identifiers.
+    pub(super) fn statements_of(
+        &self,
+        request: Request,
+        kind: Kind,
+        purpose: Purpose,
+        at: u64,
+    ) -> Vec<Statement> {
+        let real = self.without_placeholders(request);
+        let statement = |holder| {
+            let mut named = real.clone();
+            named.retain(|other| *other != holder && other.id.kind().is_personal());
+            let is_anonymous = named.is_empty();
+            Statement {
+                named,
+                is_anonymous,
+                ..Statement::new(request.space, holder, kind, purpose, at)
+            }
+        };
+        request.tokens().into_iter().map(statement).collect()
+    }
+
+    /// An opt-out deletes its holder's older opt-in to the same purpose, unless that one expires.
+    /// It does not record a region that would turn a default DENY into an ALLOW.
+    pub(super) fn opt_out(
+        &mut self,
+        request: Request,
+        purpose: Purpose,
+        at: u64,
+        region: Option<Region>,
+    ) {
+        for opt_out in self.statements_of(request, Kind::OptOut, purpose, at) {
+            self.delete(request.space, opt_out.holder, |old| {
+                (old.kind, old.purpose, old.until) == (Kind::OptIn, purpose, None) && old.at <= at
+            });
+            self.add_opt_out(opt_out);
         }
-        self.last_opt_out = self.now;
         self.set_region(request, region.filter(|region| *region != Region::Texas));
         self.share_and_link(request);
     }
 
-    /// Only an identifier's first signal counts.
-    pub(super) fn signal(&mut self, request: &Request) {
-        for holder in request.holders() {
-            if !self.of(holder).any(|old| old.kind == Kind::Signal && old.kept_at.is_none()) {
-                self.state(holder, GPC_PURPOSE, Kind::Signal, self.now);
-            }
+    /// A signal has the date of its holder's first signal.
+    pub(super) fn signal(&mut self, request: Request) {
+        for signal in self.statements_of(request, Kind::Signal, GPC_PURPOSE, self.now) {
+            let first =
+                self.held_by(signal.space, signal.holder).find(|one| one.kind == signal.kind);
+            self.add_opt_out(Statement { at: first.map_or(signal.at, |first| first.at), ..signal });
         }
         self.share_and_link(request);
     }
 
-    /// An opt-in fails if it is older than an opt-out that it would revoke. It changes neither the
-    /// date nor the expiry of a newer opt-in.
-    pub(super) fn opt_in(&mut self, request: &Request, purpose: Purpose, terms: Terms) -> Outcome {
+    /// If one of a holder's opt-outs of a purpose is anonymous, all of them are.
+    fn add_opt_out(&mut self, opt_out: Statement) {
+        let key = |one: &Statement| (one.space, one.holder, one.kind, one.purpose);
+        let own = key(&opt_out);
+        self.statements.push(opt_out);
+        let is_anonymous = self.statements.iter().any(|one| key(one) == own && one.is_anonymous);
+        for statement in self.statements.iter_mut().filter(|one| key(one) == own) {
+            statement.is_anonymous = is_anonymous;
+        }
+    }
+
+    /// In one request, the narrower choice wins.
+    pub(super) fn opt_out_except(&mut self, request: Request, broad: Purpose, narrow: Purpose) {
+        self.opt_out(request, broad, self.now, None);
+        self.record_opt_in(request, narrow, self.now + 1, None);
+    }
+
+    pub(super) fn opt_in(&mut self, request: Request, purpose: Purpose, terms: Terms) -> Outcome {
         let at = terms.expressed.map_or(self.now, |ago| ago.before(self.now));
-        // No opt-in is stored for a ten-digit hash, so its opt-outs always count here.
-        let digits = request.ids.contains(&Id::Phone).then_some(Id::Digits);
-        if request
-            .ids
-            .iter()
-            .chain(&digits)
-            .any(|id| self.view(request.space, *id).opted_out_at(purpose) > at)
-        {
+        if self.view(request.space, request.ids).has_opted_out_since(request, purpose, at) {
             return Err("OPTED_OUT_SINCE");
         }
-        let kind = Kind::OptIn { until: terms.valid_for_a_day.then_some(at + DAY) };
-        for holder in request.holders() {
-            let newer = self.consent(holder, purpose).filter(|old| old.at > at);
-            if newer.is_none() {
-                self.statements.retain(|old| {
-                    !(old.is_stated(holder, purpose)
-                        && (old.opts_in() || old.kind == Kind::Unconfirmed))
-                });
-                self.state(holder, purpose, kind, at);
-                let others =
-                    request.holders().filter(|one| *one != holder && !self.is_placeholder(*one));
-                let others = others.map(|one| one.id).collect();
-                self.companions.insert((holder, purpose), others);
-            }
-            if newer.is_none_or(|newer| newer.kind == kind) {
-                self.set_region(request, terms.region);
-            }
+        let until = terms.valid_for_a_day.then_some(at + DAY);
+        // Of two opt-ins that never expire, the one that arrives later sets the region.
+        let supersedes = |old: &Statement| {
+            (old.kind, old.purpose) == (Kind::OptIn, purpose)
+                && old.at > at
+                && old.until.or(until).is_some()
+        };
+        let is_superseded = |token| self.held_by(request.space, token).any(supersedes);
+        if !request.tokens().into_iter().all(is_superseded) {
+            self.set_region(request, terms.region);
         }
         self.share_and_link(request);
+        self.record_opt_in(request, purpose, at, until);
         Ok(())
     }
 
-    /// "Double opt-in": an existing preference stays in effect, and nothing is linked.
-    pub(super) fn ask_to_confirm(&mut self, request: &Request, purpose: Purpose) {
-        let is_preference = |old: &Statement| {
-            old.purpose.covers(purpose)
-                && old.kept_at.is_none()
-                && !matches!(old.kind, Kind::Entry(..))
-        };
-        for holder in request.holders() {
-            if !self.of(holder).any(is_preference) {
-                self.state(holder, purpose, Kind::Unconfirmed, self.now);
+    fn record_opt_in(&mut self, request: Request, purpose: Purpose, at: u64, until: Option<u64>) {
+        let mut opt_ins = self.statements_of(request, Kind::OptIn, purpose, at);
+        if let Some(account) = only_account(request) {
+            let view = self.view(request.space, &[]);
+            for holder in view.represented_by(view.resolve(account), purpose) {
+                let own = Token { space: request.space, ..holder };
+                let holder = if self.resolve(own) == holder { own } else { holder };
+                let opt_in = Statement::new(request.space, holder, Kind::AccountOptIn, purpose, at);
+                opt_ins.push(Statement { named: vec![account], ..opt_in });
             }
         }
-        self.share(&Request { by_value: false, ..*request });
-    }
-
-    fn consent(&self, holder: Holder, purpose: Purpose) -> Option<Statement> {
-        self.of(holder).find(|one| one.purpose == purpose && one.opts_in()).copied()
-    }
-
-    fn set_region(&mut self, request: &Request, region: Option<Region>) {
-        for id in request.ids.iter().filter(|_| region.is_some()) {
-            self.regions[request.space as usize][*id as usize] = region;
+        for opt_in in opt_ins {
+            self.add_opt_in(Statement { until, ..opt_in });
         }
     }
 
-    /// A repeated opt-in can keep its date if there is no list and nobody has opted out since.
-    pub(super) fn may_keep_date(&self, holder: Holder, purpose: Purpose, terms: Terms) -> bool {
-        let is_repeated = |old: Statement| old.kind == LASTING_OPT_IN && old.at > self.last_opt_out;
-        !terms.valid_for_a_day
-            && !self.with_lists.iter().any(|outer| self.is_within(holder.space, *outer))
-            && self.consent(holder, purpose).is_some_and(is_repeated)
+    /// An opt-in replaces its holder's older opt-in to the same purpose. An attached identifier
+    /// keeps one for each author.
+    fn add_opt_in(&mut self, opt_in: Statement) {
+        let Statement { space, holder, kind, purpose, at, .. } = opt_in;
+        let is_personal = self.view(space, &[]).is_personal(self.resolve(holder));
+        let is_same = |old: &Statement| {
+            let has_same_author = old.named.len() == opt_in.named.len()
+                && old.named.iter().all(|token| opt_in.named.contains(token));
+            (old.kind, old.purpose) == (kind, purpose) && (is_personal || has_same_author)
+        };
+        if self.held_by(space, holder).any(|old| is_same(old) && old.at > at) {
+            return;
+        }
+        self.delete(space, holder, |old| {
+            let is_confirmed = kind == Kind::OptIn && old.kind.awaits_confirmation();
+            is_same(old) || is_confirmed && old.purpose == purpose
+        });
+        self.statements.push(opt_in);
+    }
+
+    /// Rule 5: an account's opt-in counts for another identifier only while their link lasts.
+    pub(super) fn end_account_opt_ins(&mut self) {
+        let mut statements = std::mem::take(&mut self.statements);
+        statements.retain(|one| {
+            if one.kind != Kind::AccountOptIn {
+                return true;
+            }
+            let account = self.resolve(one.named[0]);
+            let view = self.view(one.space, &[]);
+            let mut links = view.links(self.resolve(one.holder));
+            links.any(|(other, link)| other == account && link.imports.is_none())
+        });
+        self.statements = statements;
+    }
+
+    /// "Double opt-in": an earlier preference stays in effect, and nothing is linked.
+    pub(super) fn ask_to_confirm(&mut self, request: Request, purpose: Purpose) {
+        for statement in self.statements_of(request, Kind::Unconfirmed, purpose, self.now) {
+            let has_preference = self.held_by(request.space, statement.holder).any(|old| {
+                old.purpose.covers(purpose)
+                    && !old.kind.is_kept()
+                    && !matches!(old.kind, Kind::AccountOptIn | Kind::Pending)
+            });
+            let kind = if has_preference { Kind::Pending } else { Kind::Unconfirmed };
+            self.statements.push(Statement { kind, ..statement });
+        }
+        self.share(Request { by_value: false, ..request });
+    }
+
+    fn set_region(&mut self, request: Request, region: Option<Region>) {
+        if let Some(region) = region {
+            self.regions.extend(request.tokens().into_iter().map(|token| (token, region)));
+        }
+    }
+}
+
+/// Returns the account of a request that names one, and no address or number.
+fn only_account(request: Request) -> Option<Token> {
+    let mut tokens = request.tokens();
+    tokens.retain(|token| !matches!(token.id.kind(), Type::Device | Type::Custom));
+    match tokens[..] {
+        [token] if token.id.kind() == Type::Account => Some(token),
+        _ => None,
+    }
+}
+
+impl View<'_> {
+    /// Rule 1: returns whether the person's own opt-out, erasure or bounce outranks an opt-in.
+    fn has_opted_out_since(&self, request: Request, purpose: Purpose, at: u64) -> bool {
+        let tokens: Vec<_> = request.ids.iter().map(|id| self.token(*id)).collect();
+        let names_person = tokens.iter().any(|token| self.is_personal(*token));
+        tokens.iter().any(|&token| {
+            let alone = Evaluation::new(self, &[token], purpose);
+            let mut found = alone.blocks(token);
+            if self.is_personal(token) {
+                found.extend(alone.of_person(token));
+            } else {
+                let own = alone.of_attached(token).into_iter();
+                found.extend(own.filter(|opt_out| !names_person || is_anonymous(opt_out)));
+                if !names_person && self.users(token).len() == 1 {
+                    found.extend(alone.of_users(token));
+                }
+            }
+            found.iter().any(|denial| denial.at >= at)
+        })
+    }
+
+    /// Rule 5: returns the address and the number for which an account's opt-in also counts.
+    fn represented_by(&self, account: Token, purpose: Purpose) -> Vec<Token> {
+        let person = self.person(account);
+        if person.is_empty() || self.is_household(&person) {
+            return Vec::new();
+        }
+        let latest = |kind| {
+            let links = self.links(account);
+            links
+                .filter(|(other, link)| other.id.kind() == kind && link.imports.is_none())
+                .max_by_key(|(_, link)| link.space() == self.space)
+                .map(|(other, _)| other)
+        };
+        let is_skipped = |token: Token| {
+            self.is_crowd(token)
+                || self.is_marked_shared(token)
+                || self.users(token).iter().any(|user| *user != person)
+                || self.awaits_confirmation(token, purpose)
+        };
+        let tokens = [Type::Email, Type::Phone].into_iter().filter_map(latest);
+        tokens.filter(|token| !is_skipped(*token)).collect()
+    }
+
+    fn awaits_confirmation(&self, token: Token, purpose: Purpose) -> bool {
+        let own = || self.statements(token).filter(|one| one.space == self.space);
+        own().any(|asked| {
+            asked.kind.awaits_confirmation()
+                && asked.purpose.overlaps(purpose)
+                && !own().any(|one| {
+                    one.kind == Kind::OptIn
+                        && one.at > asked.at
+                        && one.purpose.covers(asked.purpose)
+                })
+        })
     }
 }

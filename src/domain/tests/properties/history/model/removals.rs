@@ -1,0 +1,171 @@
+//! Rule 8: erasures, departures and the opt-outs that they keep. See also `docs/design/erasure.md`.
+
+use super::super::steps::{IDS, Purpose, SPACES, Space, Type};
+use super::opt_outs::Evaluation;
+use super::view::View;
+use super::{Kind, Model, Request, Statement, Token};
+
+/// The purposes that an opt-out can deny, with parents before their children.
+const NONESSENTIAL: [Purpose; 6] = [
+    Purpose::All,
+    Purpose::Marketing,
+    Purpose::Mail,
+    Purpose::Sms,
+    Purpose::Profiling,
+    Purpose::Analytics,
+];
+
+impl Model {
+    /// Returns the tokens under which a namespace can store statements.
+    fn holders(&self, space: Space) -> Vec<Token> {
+        let unshared = IDS.into_iter().filter(|id| self.is_unshared(space, *id));
+        let borrowed = unshared.map(|id| Token { space: Space::Company, id });
+        IDS.into_iter().map(|id| Token { space, id }).chain(borrowed).collect()
+    }
+
+    /// Gives each identifier the opt-outs that denied it alone `before`, and no longer do.
+    pub(super) fn keep(&mut self, before: &Self) {
+        self.end_account_opt_ins();
+        // The parent comes first, because its kept opt-outs count in the children.
+        for space in SPACES {
+            let earlier = before.view(space, &[]);
+            let current = self.view(space, &[]);
+            let mut kept = Vec::new();
+            for holder in self.holders(space) {
+                let lost = lost_opt_outs(&earlier, &current, holder).into_iter();
+                kept.extend(lost.filter(|one| !self.has_forgotten(space, holder, one.at)));
+            }
+            self.statements.extend(kept);
+        }
+    }
+
+    /// A child that leaves can use only its own tokens.
+    pub(super) fn detach(&mut self, space: Space) {
+        let before = self.clone();
+        self.children.remove(&space);
+        self.statements.retain(|one| one.space != space || one.holder.space == space);
+        self.deleted_at.retain(|(owner, holder), _| *owner != space || holder.space == space);
+        self.keep(&before);
+    }
+
+    /// Every covered identifier gets an erasure, also in children that keep their data.
+    pub(super) fn erase(&mut self, request: Request, linked: bool, related: bool) {
+        let before = self.clone();
+        let top = if related { self.root(request.space) } else { request.space };
+        let supplied = self.supplied_tokens(Request { space: top, ..request });
+        for space in SPACES.into_iter().filter(|space| before.is_within(*space, top)) {
+            let view = before.view(space, &[]);
+            let deletes = related || space == request.space;
+            let named = supplied.iter().filter(|one| related || !deletes || one.space == space);
+            let mut covered: Vec<_> = named
+                .flat_map(|&one| [view.resolve(one), Token { space: before.root(space), ..one }])
+                .collect();
+            if linked {
+                covered.extend(view.erased_with(&covered));
+            }
+            for holder in before.holders(space) {
+                if covered.contains(&view.resolve(holder)) {
+                    if deletes {
+                        self.forget(space, holder);
+                    }
+                    let at = self.now;
+                    self.statements.push(Statement::new(
+                        space,
+                        holder,
+                        Kind::Erasure,
+                        Purpose::All,
+                        at,
+                    ));
+                }
+            }
+        }
+        self.keep(&before);
+    }
+
+    /// Deletes a holder's data, except for its mark and its own unrevoked opt-out of everything.
+    fn forget(&mut self, space: Space, holder: Token) {
+        let choices = self.held_by(space, holder).filter(|one| {
+            one.purpose == Purpose::All
+                && matches!(one.kind, Kind::OptOut | Kind::Kept | Kind::OptIn)
+        });
+        let kept = choices
+            .max_by_key(|one| one.at)
+            .filter(|last| last.kind.opts_out())
+            .map(|last| Statement::new(space, holder, Kind::Kept, Purpose::All, last.at));
+        self.delete(space, holder, |_| true);
+        self.statements.extend(kept);
+        self.entries
+            .retain(|entry| (entry.statement.space, entry.statement.holder) != (space, holder));
+        let resolved = self.resolve(holder);
+        self.delete_links(|owner, ends| owner == space && ends.contains(&resolved));
+        if holder.space == space {
+            self.regions.remove(&holder);
+        }
+        self.deleted_at.insert((space, holder), self.now);
+    }
+
+    /// Returns whether a holder was erased and has no opt-in of its own. Rows do not link it.
+    pub(super) fn is_forgotten(&self, space: Space, holder: Token) -> bool {
+        self.held_by(space, holder).any(|one| one.kind == Kind::Erasure)
+            && !self.held_by(space, holder).any(|one| one.kind == Kind::OptIn)
+    }
+
+    /// A forgotten holder keeps no opt-out from before the deletion of its data.
+    fn has_forgotten(&self, space: Space, holder: Token, at: u64) -> bool {
+        self.deleted_at.get(&(space, holder)).is_some_and(|deleted_at| at <= *deleted_at)
+            && self.is_forgotten(space, holder)
+    }
+}
+
+/// Returns the statements that replace an identifier's lost opt-outs. They have the broadest
+/// purposes that deny nothing that was allowed.
+fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement> {
+    let (old, new) = (earlier.resolve(holder), current.resolve(holder));
+    if earlier.statements(old).next().is_none() && earlier.neighbors(old).next().is_none() {
+        return Vec::new();
+    }
+    let before = |purpose| Evaluation::new(earlier, &[old], purpose);
+    let after = |purpose| Evaluation::new(current, &[new], purpose);
+    let mut kept: Vec<Statement> = Vec::new();
+    for purpose in NONESSENTIAL {
+        for opt_out in before(purpose).opt_outs(old) {
+            let has_date = |other: &&Statement| other.at == opt_out.at;
+            let denied = |part| before(part).opt_outs(old).iter().any(has_date);
+            let remains = |part| after(part).opt_outs(new).iter().any(has_date);
+            let parts = || NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
+            if !kept.iter().any(|one| one.at == opt_out.at && one.purpose.covers(purpose))
+                && parts().any(|part| denied(part) && !remains(part))
+                && parts().all(|part| denied(part) || before(part).is_revoked(old, opt_out))
+            {
+                let part =
+                    Statement::new(earlier.space, holder, Kind::KeptPart, purpose, opt_out.at);
+                // An opt-in to an ancestor that left the opt-out in effect must not revoke its part.
+                let is_part = (purpose != opt_out.purpose || opt_out.kind == Kind::KeptPart)
+                    && !before(purpose).is_revoked(old, &part);
+                kept.push(if is_part { part } else { Statement { kind: Kind::Kept, ..part } });
+            }
+        }
+    }
+    kept
+}
+
+impl View<'_> {
+    /// Returns the personal identifiers of the named people, and the numbers and custom IDs that
+    /// nobody else uses. A named number or custom ID stands for its only user.
+    fn erased_with(&self, named: &[Token]) -> Vec<Token> {
+        let is_erasable = |token: &Token| matches!(token.id.kind(), Type::Phone | Type::Custom);
+        let mut people: Vec<_> = named.iter().flat_map(|token| self.person(*token)).collect();
+        if people.is_empty() {
+            for token in named.iter().filter(|token| is_erasable(token)) {
+                if let [user] = &self.users(*token)[..] {
+                    people.extend(user);
+                }
+            }
+        }
+        let mut attached = self.attached(&people);
+        attached.retain(|token| {
+            is_erasable(token) && self.users(*token).iter().all(|user| people.contains(&user[0]))
+        });
+        [people, attached].concat()
+    }
+}
