@@ -1,12 +1,12 @@
-//! Decisions and queries. A check runs through `check`, `merge`, `precedence` and `decide`.
+//! Decisions and queries. A check runs through `check` and `decide`.
 
 pub mod census;
 pub mod check;
 pub mod decide;
 pub mod effect;
 pub mod event_decisions;
+pub mod missing_consents;
 pub mod periods;
 pub mod query;
-
 pub mod signals;
 pub mod statements;
