@@ -133,6 +133,8 @@ features! {
     WholePerson = 20,
     /// An erasure also removes the reasons of changes that were proposed for the person.
     ErasedReasons = 20,
+    /// One function decides from statements and pairwise links, and no opt-out is copied.
+    LatestWish = 20,
 }
 
 /// The highest feature level that this build supports.

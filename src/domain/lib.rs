@@ -9,6 +9,7 @@ mod anomaly;
 mod calling_codes;
 mod change;
 mod command;
+mod decision;
 pub mod decision_id;
 mod derived_key;
 mod encoding;

@@ -121,3 +121,25 @@ pub const MAX_RESET_SKEW_MS: u64 = 60_000;
 /// Time for which opt-ins from a fast clock stay in doubt after the clocks have reached log time.
 /// It covers the delay of a weekly import.
 pub const SKEW_DOUBT_MS: u64 = 8 * 24 * 3_600_000;
+
+/// The largest number of accounts at an address, or addresses of an account, that is not a crowd.
+pub const CROWD: usize = 4;
+
+/// The maximum number of a token's links in one namespace or list: 32 users with an account and an
+/// address each.
+pub const MAX_TIES: usize = 64;
+
+/// The maximum number of opt-ins whose authors are stored for one token.
+pub const MAX_AUTHORED_CONSENTS: usize = 256;
+
+/// The number of tokens at which the search for a check stops. The check then denies.
+pub const MAX_GATHERED_TOKENS: usize = 4_096;
+
+/// An opt-out's time within this many milliseconds of its arrival counts as the arrival.
+pub const SLOW_CLOCK_MS: u64 = 60_000;
+
+/// The work after which a batch of the conversion to feature level 20 ends, in tokens visited.
+pub const CONVERSION_WORK: usize = 100_000;
+
+/// The work of following the links of one token with copies, in the same unit.
+pub const CONVERSION_WORK_PER_COPY: usize = 100;

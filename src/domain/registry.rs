@@ -152,6 +152,33 @@ impl Registry {
         self.path(id).skip(1).any(|step| step == ancestor)
     }
 
+    /// Returns whether `id` is `ancestor` or one of its descendants.
+    pub(crate) fn covers(&self, ancestor: PurposeId, id: PurposeId) -> bool {
+        self.path(id).any(|step| step == ancestor)
+    }
+
+    /// Returns whether one purpose covers the other.
+    pub(crate) fn overlap(&self, one: PurposeId, other: PurposeId) -> bool {
+        self.covers(one, other) || self.covers(other, one)
+    }
+
+    /// Returns whether an opt-in to one purpose can revoke all or part of an opt-out of another.
+    pub(crate) fn answers(&self, opted_in: PurposeId, opted_out: PurposeId) -> bool {
+        let mut own = self.also_denied_by(opted_in).iter().chain([&opted_in]);
+        own.any(|id| self.covers(opted_out, *id))
+    }
+
+    pub(crate) fn is_essential(&self, id: PurposeId) -> bool {
+        self.purpose(id).is_some_and(|purpose| purpose.essential)
+    }
+
+    /// Returns the purposes that set a deciding type, or that other purposes' opt-outs deny.
+    pub(crate) fn with_own_rules(&self) -> impl Iterator<Item = PurposeId> + '_ {
+        let deciding =
+            |id: &PurposeId| self.purpose(*id).is_some_and(|one| one.deciding_type.is_some());
+        self.ids().filter(deciding).chain(self.relations().map(|(id, _)| id))
+    }
+
     /// Resolves a purpose name, or `*`, for use in a preference. Rejects unknown and essential
     /// purposes.
     pub(crate) fn resolve_for_preference(

@@ -160,7 +160,7 @@ impl SubjectToken {
     }
 
     /// Groups a subject's tokens by identifier. Each group starts with the primary token.
-    pub fn identifiers(tokens: &[Self]) -> impl Iterator<Item = &[Self]> {
+    pub fn identifiers(tokens: &[Self]) -> impl Iterator<Item = &[Self]> + Clone {
         tokens.chunk_by(|_, next| next.role != TokenRole::Primary)
     }
 

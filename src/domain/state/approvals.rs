@@ -93,10 +93,10 @@ impl Apply<'_> {
         };
         match pending.change.clone() {
             ProposedChange::Unlink(unlink) => self.unlink(&unlink, event),
+            ProposedChange::Settings(settings) => self.apply_approved_settings(&settings, event),
             ProposedChange::Override(_)
             | ProposedChange::Purpose(_)
             | ProposedChange::SchemaFloor(_)
-            | ProposedChange::Settings(_)
             | ProposedChange::UndoImport(_) => self.record_and_reply(Some(event)),
         }
     }

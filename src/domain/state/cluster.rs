@@ -94,6 +94,9 @@ impl State {
                 if self.has_gained(Feature::IdentifierTypes, before) {
                     self.type_backfill.scan_until = self.revision;
                 }
+                if self.has_gained(Feature::LatestWish, before) {
+                    self.restart_notice_scan();
+                }
                 Ok(())
             }
             _ => inconsistent("the new feature level is not higher than the current one"),
@@ -113,12 +116,22 @@ impl Apply<'_> {
     }
 
     /// Raises the feature level. Does nothing if the cluster is already at or above the requested
-    /// level.
+    /// level. Level 20 needs a conversion, of which each command applies one batch.
     pub fn raise_feature_level(&mut self, raise: RaiseFeatureLevel) -> Reply {
         let before = self.state.feature_level();
-        if raise.level > before {
+        let converts = (before + 1..=raise.level).contains(&Feature::LatestWish.level());
+        if converts && before < crate::MIN_SERVED_LEVEL {
+            self.raise_feature_level(RaiseFeatureLevel { level: crate::MIN_SERVED_LEVEL })?;
+            return self.raise_feature_level(raise);
+        }
+        if raise.level > before && (!converts || self.convert_copies()?) {
             let detail = Detail::FeatureLevel(raise.level);
-            self.record(self.event(EventKind::FeatureLevel, detail))?;
+            let id = if self.events.iter().any(|(event, _)| event.id == self.command.event_id) {
+                self.derived_id()
+            } else {
+                self.command.event_id
+            };
+            self.record(crate::Event { id, ..self.event(EventKind::FeatureLevel, detail) })?;
             self.state.start_tracking_repeats(before);
             self.state.start_link_backfill(before);
         }

@@ -13,7 +13,7 @@ use crate::encoding::{Stored, encode};
 
 /// The first byte of a hashed row, used for domain separation.
 ///
-/// Preference records use tags 1 to 3 and 20 to 46, so tag 3 is shared with namespaces. The two
+/// Preference records use tags 1 to 3 and 20 to 48, so tag 3 is shared with namespaces. The two
 /// cannot collide, because a record's row always contains zero bytes and a namespace name never
 /// does.
 #[derive(Debug, Clone, Copy)]
@@ -38,6 +38,7 @@ pub enum RowTag {
     Number = 19,
     Family = 128,
     Devices = 129,
+    Ties = 130,
 }
 
 impl RowTag {

@@ -346,6 +346,7 @@ impl Apply<'_> {
             signal: Signal::Import,
             channel: None,
             expressed_at: row.expressed_at,
+            is_backdated: false,
             evidence: None,
             service: &ServiceName::none(),
             region: None,

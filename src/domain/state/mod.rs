@@ -55,7 +55,9 @@ use gates::Gates;
 use imports::Imports;
 use monitor::Monitor;
 use opaque_keys::OpaqueKeys;
+pub(crate) use preferences::{Key, Statement};
 use preferences::{PendingRepeats, Records};
+pub(crate) use registry::NamespaceId;
 use registry::{Floors, Namespaces};
 use requests::Requests;
 use usage::Usage;
@@ -114,6 +116,8 @@ pub struct State {
     link_backfill: JournalScan,
     type_backfill: JournalScan,
     family_backfill: JournalScan,
+    /// The progress of the conversion to feature level 20.
+    converted_shards: u32,
     pending_repeats: PendingRepeats,
     requests: Requests,
     opaque_keys: OpaqueKeys,

@@ -31,10 +31,17 @@ impl State {
         now: Millis,
     ) -> Result<Vec<Event>, Rejection> {
         let level = FEATURE_LEVEL;
-        let raise = Proposal::internal(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }));
-        let raised = self.apply(&raise.into_command(now, id));
-        raised.reply?;
-        let mut events: Vec<Event> = raised.events.into_iter().map(|(event, _)| event).collect();
+        let mut events = Vec::new();
+        for batch in 0.. {
+            let raise = Proposal::internal(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }));
+            let raised = self
+                .apply(&raise.into_command(now, if batch == 0 { id } else { id.derive(batch) }));
+            raised.reply?;
+            events.extend(raised.events.into_iter().map(|(event, _)| event));
+            if self.feature_level() == level {
+                break;
+            }
+        }
         let event = Event::cluster_wide(
             id.derive(0),
             self.revision + 1,

@@ -95,6 +95,7 @@ impl State {
             .chain(self.records.region_sections())
             .chain(self.records.number_sections())
             .chain(self.records.device_sections())
+            .chain(self.records.tie_sections())
             .chain(self.records.contribution_sections())
             .chain(self.erasures.sections());
         let requests = batches(self.request_rows(), Message::encoded_len);
@@ -177,6 +178,7 @@ impl State {
             recall_until: self.link_backfill.scan_until,
             family_scanned_to: self.family_backfill.scanned_to,
             family_scan_until: self.family_backfill.scan_until,
+            converted_shards: self.converted_shards,
             types_scanned_to: self.type_backfill.scanned_to,
             types_scan_until: self.type_backfill.scan_until,
             linked_types: self.namespaces.extra_types(),
@@ -286,6 +288,7 @@ impl State {
                 self.restore_regions(&section.regions)?;
                 self.records.restore_numbers(&section.numbers)?;
                 self.records.restore_devices(&section.devices)?;
+                self.records.restore_ties(&section.ties)?;
                 self.records.restore_contributions(&section.contributions)?;
                 self.erasures.restore(&section)?;
                 Arc::make_mut(&mut self.monitor).restore(section, &self.registry)
@@ -319,6 +322,7 @@ impl State {
         self.skewed.until = Millis(header.skewed_until_ms);
         self.time_resets.clone_from(&header.time_resets);
         self.repeat_count = header.repeats;
+        self.converted_shards = header.converted_shards;
         self.repeats_tracked_since = Millis(header.repeats_from_ms);
         self.link_backfill =
             JournalScan { scanned_to: header.recalled_to, scan_until: header.recall_until };

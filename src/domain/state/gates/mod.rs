@@ -7,6 +7,7 @@
 
 mod change_log;
 mod partial_replica;
+mod results;
 mod scope;
 
 use std::collections::BTreeMap;

@@ -257,29 +257,20 @@ impl PartialReplica {
     /// - The result depends on the current time, an override, an erasure, evidence or a link.
     /// - A node would reject the request.
     pub fn decide(&self, query: &DecisionQuery<'_>) -> Option<Verdict> {
+        let is_current = self.rules.supports(crate::Feature::LatestWish);
+        // After a change of settings, notices are missing until a scan has written them.
+        if is_current && !self.rules.family_backfill().is_done() {
+            return None;
+        }
         if !self.may_have_records(query.tokens) {
             return self.rules.decide(query).ok();
         }
         let exact = self.exact.as_ref()?;
-        let namespace = exact.namespaces.id(query.namespace).ok()?;
-        let has_expiry = |token: &SubjectToken| {
-            let token = std::slice::from_ref(token);
-            let merged = exact.merge_records(namespace, token);
-            let records = exact.identifier_view(namespace, token, &merged, Millis(0));
-            records
-                .own
-                .iter()
-                .chain(records.inherited.iter())
-                .any(|record| record.valid_until().is_some())
-        };
-        let verdict = exact.decide(query).ok()?;
-        if query.tokens.len() > 1 {
-            let subject = exact.merge_subject(namespace, query.tokens);
-            let purpose = exact.registry.id(query.purpose)?;
-            if exact.extension_needs_node(&subject, purpose, &verdict) {
-                return None;
-            }
-        }
+        let verdict = if is_current {
+            exact.local_verdict(query)
+        } else {
+            exact.legacy_local_verdict(query)
+        }?;
         let may_be_overridden = match verdict.reason {
             Reason::OptedOut | Reason::Bounced | Reason::ConsentEnded => self.overrides,
             Reason::DefaultDeny
@@ -289,7 +280,7 @@ impl PartialReplica {
             | Reason::Overridden
             | Reason::Unconfirmed => false,
         };
-        (!may_be_overridden && !query.tokens.iter().any(has_expiry)).then_some(verdict)
+        (!may_be_overridden).then_some(verdict)
     }
 }
 

@@ -3,6 +3,8 @@
 
 use std::{collections::HashMap, iter};
 
+use crate::decision::{Check, ChoiceKind, Denial, Finding};
+use crate::state::preferences::{Depth, Search, Web};
 use crate::{
     change::Override,
     event::Event,
@@ -116,7 +118,15 @@ impl State {
     ) -> Result<Option<Vec<(&'a SubjectToken, Statement)>>, Rejection> {
         let since = minus_grace(report.at);
         let identifiers = || SubjectToken::identifiers(&report.tokens);
-        let opt_outs = |records: &Records, owner: &dyn Fn(NamespaceId) -> NamespaceId| {
+        let opt_outs = |records: &Records, owner: &dyn Fn(NamespaceId) -> NamespaceId, depth| {
+            if self.supports(crate::Feature::LatestWish) {
+                let search = Search::new(self, namespace, depth).reading(records, owner);
+                return self.certain_opt_outs(
+                    &search.run([(namespace, &report.tokens[..])]),
+                    purpose,
+                    depth,
+                );
+            }
             let mut merged =
                 identifiers().map(|tokens| (tokens, records.merge(self, namespace, owner, tokens)));
             let subject = MergedSubject {
@@ -145,7 +155,11 @@ impl State {
                 .any(|(_, of)| of.iter().any(|record| record.received_at() > since))
         });
         if !changed {
-            let found = identifiers().zip(opt_outs(&self.records, &|id| self.namespaces.owner(id)));
+            let found = identifiers().zip(opt_outs(
+                &self.records,
+                &|id| self.namespaces.owner(id),
+                Depth::Check,
+            ));
             return Ok(Some(
                 found.filter_map(|(tokens, record)| Some((&tokens[0], record?))).collect(),
             ));
@@ -164,7 +178,7 @@ impl State {
                     past.fold(self, id, event, tokens)?;
                 }
             }
-            Ok(opt_outs(&past.records, &|partition| past.owner(partition)))
+            Ok(opt_outs(&past.records, &|partition| past.owner(partition), Depth::Notices))
         };
         let effective = events.partition_point(|event| event.received_at <= since);
         let processed = events.partition_point(|event| event.received_at <= report.at);
@@ -175,6 +189,26 @@ impl State {
             .zip(then.into_iter().zip(now))
             .filter_map(|(token, (then, now))| now.and(then).map(|record| (&token[0], record)));
         Ok(Some(in_effect.collect()))
+    }
+
+    /// Returns the opt-out that denies each identifier of a report, unless a link could outrank it.
+    fn certain_opt_outs(
+        &self,
+        web: &Web,
+        purpose: PurposeId,
+        depth: Depth,
+    ) -> Vec<Option<Statement>> {
+        let check = web.check(self, &web.named, Millis(0));
+        let mut denials = check.denials(purpose);
+        denials.retain(|denial| denial.choice.kind != ChoiceKind::OptIn);
+        let is_certain = |denial: &Denial<'_>| {
+            depth != Depth::Notices || web.is_certain(check, purpose, Finding::Denied(*denial))
+        };
+        let opt_out = |id: &usize| {
+            let own = denials.iter().copied().filter(|denial| denial.denied == *id);
+            web.cited(self, &Check::weightiest(own).filter(is_certain)?)
+        };
+        web.named.iter().map(opt_out).collect()
     }
 
     /// Returns whether the reported processing violates `opt_out`.
@@ -324,8 +358,17 @@ impl PastRecords {
             event.tokens.iter().any(|named| named.subject.token == subject.token)
         };
         let tokens = tokens.iter().filter(is_named);
-        let named = state.named_by_opt_in(owner, event);
-        self.records.fold(&state.registry, (owner, partition), event, tokens, named.as_deref())
+        if state.supports(crate::Feature::LatestWish) {
+            self.records
+                .end_notices(&state.registry, event, &|id| self.owners.get(&id) == Some(&owner));
+        }
+        self.records.fold(
+            &state.registry,
+            (owner, partition),
+            event,
+            tokens,
+            &state.naming(owner, event),
+        )
     }
 }
 

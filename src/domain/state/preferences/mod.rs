@@ -14,17 +14,22 @@ mod write;
 
 pub use erasure::erased::{Erased, ErasedSubjects, Erasures, RemovalProgress};
 pub use erasure::scope::ErasureScope;
-pub use legacy::copies::explain::{Audience, Explainer, Visibility};
 pub use legacy::copies::merge::MergedSubject;
 #[cfg(test)]
 pub use lists::row_plan::IGNORE_ROW_PLANS;
 pub use lists::rows::ListRow;
 pub use people::links::linkable_identifiers;
-pub(super) use people::person::Subject;
+pub(super) use people::{
+    notices::Cause,
+    person::Subject,
+    search::{Depth, Search},
+    web::Web,
+};
 pub use read::census::PeopleCounts;
 pub use read::check::{CheckPlan, OptOutOrigin};
 pub use read::decide::{DecisionQuery, Reason, Verdict};
 pub use read::effect::PreferenceEffect;
+pub use read::explain::{Audience, Explainer, Visibility};
 pub use read::periods::{AuditedSubject, Period, PeriodKind, PeriodQuery};
 pub use read::query::{Preferences, StoredPreference};
 pub use store::record::{Key, Statement};

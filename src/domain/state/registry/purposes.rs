@@ -131,6 +131,20 @@ impl State {
     pub fn fold_purpose(&mut self, purpose: &Purpose) -> Result<(), Rejection> {
         let registry = Arc::make_mut(&mut self.registry);
         let (id, before) = registry.put(purpose.clone())?;
+        let rules = |of: &Purpose| {
+            (
+                of.consent_text.clone(),
+                of.also_denied_by.clone(),
+                of.deciding_type.clone(),
+                of.essential,
+            )
+        };
+        if before
+            .as_ref()
+            .map_or(!purpose.also_denied_by.is_empty(), |before| rules(before) != rules(purpose))
+        {
+            self.restart_notice_scan();
+        }
         if purpose.removed {
             Arc::make_mut(&mut self.monitor).forget_floor(id);
         }

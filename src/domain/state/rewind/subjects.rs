@@ -135,7 +135,7 @@ impl Rewind {
                 self.replay_opt_out(&namespace, &subjects, &event, Self::renew)?;
             }
             (EventKind::Linked, Detail::Linked(persons)) => {
-                self.append(event.clone())?;
+                self.append_keeping(&namespace, persons, &event)?;
                 return self.inherit(&namespace, persons, &event);
             }
             (EventKind::Repeated, _) => self.append(event.clone())?,
@@ -143,6 +143,26 @@ impl Rewind {
             _ => return Ok(()),
         }
         self.inherit(&namespace, &[subjects], &event)
+    }
+
+    /// Appends an event. Its links or marks can end a denial, which must hold in the restored state.
+    fn append_keeping(
+        &mut self,
+        namespace: &Namespace,
+        persons: &[Vec<SubjectToken>],
+        event: &Event,
+    ) -> Result<(), Rejection> {
+        let links = event.mark().is_some() || persons.iter().any(|tokens| tokens.len() > 1);
+        if !links || !self.restored.supports(Feature::LatestWish) {
+            return self.append(event.clone());
+        }
+        let before = self.restored.clone_for_reads();
+        let id = before.namespaces.id(namespace)?;
+        self.append(event.clone())?;
+        let origin = (event.id.derive(self.restored.revision), event.received_at);
+        self.for_each_person(persons, origin, |apply, tokens| {
+            apply.keep(&before, &vec![(id, tokens.to_vec())])
+        })
     }
 
     /// Replays an opt-out event.
@@ -186,7 +206,7 @@ impl Rewind {
             expected.extend(original.max(before).map(|moment| (location, moment)));
         }
         if event.derivation.is_none() {
-            self.append(event.clone())?;
+            self.append_keeping(namespace, &[subjects.to_vec()], event)?;
         }
         for (location, moment) in expected {
             let restored = self.restored.opt_out_at(location);
@@ -239,6 +259,9 @@ impl Rewind {
         let id = self.restored.namespaces.id(namespace)?;
         let origin = (event.id.derive(self.restored.revision), event.received_at);
         self.for_each_person(persons, origin, |apply, tokens| {
+            if apply.state.supports(Feature::LatestWish) {
+                return apply.write_about(&Subject::new(id, tokens), false, |_| Ok(())).map(drop);
+            }
             apply.inherit(&Subject::new(id, tokens), apply.events.len(), None)
         })
     }

@@ -134,7 +134,7 @@ impl Customers {
                 consents.push((id, revision, tokens));
             }
         }
-        let graph = Graph::new(state, home, &erase.tokens, &known);
+        let graph = Graph::new(state, home, &erase.tokens, &known).with_ties(state);
         let consents = consents.into_iter().map(|(namespace, revision, tokens)| Group {
             namespace,
             members: tokens.into_iter().filter_map(|token| graph.find(namespace, token)).collect(),

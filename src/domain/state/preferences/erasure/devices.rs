@@ -1,7 +1,7 @@
 //! Preserves the opt-outs of devices whose events are removed with an erased person's.
 
-use crate::state::preferences::legacy::copies::derived::Derived;
-use crate::state::preferences::legacy::copies::sources::Source;
+use crate::state::preferences::people::derived::Derived;
+use crate::state::preferences::people::derived::Source;
 use crate::state::preferences::store::record::Key;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, Millis, Namespace, Reply, RestateOptOuts, Token};

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::erased::{Erased, RemovalProgress};
 use super::scope::ErasureScope;
+use crate::IdentifierType;
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Key, Layer, Pointer, Statement, StatementKind};
 use crate::{
@@ -139,6 +140,10 @@ impl State {
 
     /// Deletes a token's records, links, attachments and region in a namespace and its lists.
     pub fn forget(&mut self, id: NamespaceId, token: Token) {
+        let is_current = self.supports(Feature::LatestWish);
+        if is_current {
+            self.forget_ties(id, token);
+        }
         let others = self.linked_to(id, token);
         for other in &others {
             if self.connected_by(&other.key).any(|end| end == token) {
@@ -154,7 +159,9 @@ impl State {
                 self.records.unlink(one);
             }
         }
-        self.adopt_legacy_copies(id, token, &others);
+        if !is_current {
+            self.adopt_legacy_copies(id, token, &others);
+        }
         // A slot that another namespace has reused may still have this namespace's tombstones.
         let own = self.records.of_token(token).filter(|(slot, records)| {
             let mut owners =
@@ -165,6 +172,22 @@ impl State {
             self.records.remove(Key::new(partition, token));
         }
         self.pending_repeats.forget(Key::new(id, token));
+    }
+
+    fn forget_ties(&mut self, id: NamespaceId, token: Token) {
+        let own = [SubjectToken::new(IdentifierType::NONE, token)];
+        let web = self.web(id, &own);
+        // A request that names only such a number could still be the erased person's.
+        let shared =
+            web.people.linked(web.named[0]).filter(|other| web.people.users(*other).len() > 1);
+        let shared: Vec<_> = shared.flat_map(|other| web.tokens(self, other)).collect();
+        self.note_reused_numbers(id, &shared);
+        self.untie(id, &own, false);
+        let keys: Vec<_> = self.records.ties_of(token).into_iter().map(|(key, _)| key).collect();
+        for key in keys.into_iter().filter(|key| self.namespaces.owner(key.namespace()) == id) {
+            self.records.untie(key, |_| true);
+            self.records.update_tied(key, |tied| tied.retain_consents(|_| false));
+        }
     }
 
     pub fn fold_removal(&mut self, event: &Event, removal: &Removal) -> Result<(), Rejection> {
@@ -189,9 +212,20 @@ impl Apply<'_> {
         let kept = self.state.evidence_of_others(erase, &scope)?;
         let id = self.state.namespaces.id(&erase.namespace)?;
         let children = self.state.denied_in_children(id, erase);
-        let before = self.begin_removal(Graph::unshared(self.state, id, &[], &scope.0))?;
-        let first = self.record_erasure(erase, &scope, &children, &kept)?;
-        self.finish_removal(before, None)?;
+        let first = if self.state.supports(Feature::LatestWish) {
+            let namespaces = &self.state.namespaces;
+            let starts =
+                scope.0.iter().map(|(name, tokens)| Ok((namespaces.id(name)?, tokens.clone())));
+            let starts = starts.collect::<Result<_, Rejection>>()?;
+            self.remove_around(starts, None, |apply| {
+                apply.record_erasure(erase, &scope, &children, &kept)
+            })?
+        } else {
+            let before = self.begin_removal(Graph::unshared(self.state, id, &[], &scope.0))?;
+            let first = self.record_erasure(erase, &scope, &children, &kept)?;
+            self.finish_removal(before, None)?;
+            first
+        };
         first.map(CommandOutcome::Preference).ok_or(Rejection::IdentifiersRequired)
     }
 

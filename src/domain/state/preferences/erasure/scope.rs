@@ -69,7 +69,11 @@ impl State {
         }
         let is_statement =
             |record: &Statement| !matches!(record.layer(), Layer::Inherited | Layer::Erasure);
-        let mut keys = self.records.keys().chain(self.records.links().map(|(key, _)| key));
+        let mut keys = self
+            .records
+            .keys()
+            .chain(self.records.links().map(|(key, _)| key))
+            .chain(self.records.all_tied().map(|(key, _)| *key));
         let mut found = Vec::new();
         while !open.is_empty()
             && let Some(key) = keys.next()
@@ -80,6 +84,7 @@ impl State {
             if let Some(&(name, covered)) = open.get(&id)
                 && self.shared_token(id, &SubjectToken::new(IdentifierType::PHONE, token)).is_none()
                 && (self.records.link(&key).is_some()
+                    || self.records.tied(&key).is_some()
                     || self.records.get(&key).iter().any(is_statement))
                 && !self.is_forgotten_since(id, token, Millis(0))
                 && covered.iter().all(|one| one.token != token)
@@ -103,7 +108,7 @@ impl State {
         parent: NamespaceId,
         erase: &ErasePerson,
     ) -> TokensByNamespace {
-        let graph = Graph::new(self, parent, &erase.tokens, &erase.children);
+        let graph = Graph::new(self, parent, &erase.tokens, &erase.children).with_ties(self);
         if graph.namespaces[0] != parent || !erase.related.is_empty() {
             return Vec::new();
         }
@@ -129,7 +134,8 @@ impl State {
         let id = self.namespaces.id(&erase.namespace)?;
         let mut named = erase.tokens.clone();
         named.retain(|subject| subject.role != TokenRole::Ambiguous);
-        let graph = Graph::new(self, id, &named, &[&erase.related[..], scope].concat());
+        let graph =
+            Graph::new(self, id, &named, &[&erase.related[..], scope].concat()).with_ties(self);
         let members = if erase.linked {
             graph.linked_to(self, erase.related.is_empty().then_some(id), &graph.named)
         } else {
@@ -214,8 +220,18 @@ impl State {
         let mut tokens: Vec<SubjectToken> =
             named.clone().map(SubjectToken::without_parent).collect();
         let mut linked: Vec<SubjectToken> = Vec::new();
-        let found = named.flat_map(|subject| self.linked_to(id, subject.token));
-        for other in found.filter_map(|one| self.namespaces.subject(one)) {
+        let found = named.flat_map(|subject| {
+            if self.supports(Feature::LatestWish) {
+                let own = self.own_tokens(id, &subject.without_parent()).into_iter();
+                return own
+                    .filter(|one| self.has_links_in(id, one.token))
+                    .map(|one| one.without_parent())
+                    .collect();
+            }
+            let linked = self.linked_to(id, subject.token).into_iter();
+            linked.filter_map(|one| self.namespaces.subject(one)).collect::<Vec<_>>()
+        });
+        for other in found {
             if !tokens.iter().chain(&linked).any(|subject| subject.token == other.token) {
                 linked.push(other);
             }

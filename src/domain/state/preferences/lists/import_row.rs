@@ -14,9 +14,10 @@ impl Apply<'_> {
         if !self.state.supports(Feature::Inheritance) {
             return self.legacy_import_list_row(row, plans);
         }
-        let join = self.state.find_join(row.partition, row.tokens);
+        let is_current = self.state.supports(Feature::LatestWish);
+        let join = if is_current { None } else { self.state.find_join(row.partition, row.tokens) };
         let mut recorded = self.apply_planned_row(row, plans, Self::apply_list_row)?;
-        recorded.joined_accounts = self.report_join(row.namespace, join);
+        recorded.joined_accounts |= self.report_join(row.namespace, join);
         if row.children.is_empty() {
             return Ok(recorded);
         }

@@ -33,6 +33,16 @@ impl LinkRows {
     }
 }
 
+impl LinkRows {
+    /// Drops the rows whose imports have been undone.
+    pub fn drop_undone_of_own_list(&mut self, state: &State) {
+        let partition = self.ring[0].namespace();
+        if let Some(list) = state.namespaces.list_info(partition) {
+            self.drop_undone(state, partition, &list.undone);
+        }
+    }
+}
+
 impl State {
     fn whole_ring(&self, ring: &[Identifier]) -> LinkRow {
         let imports =

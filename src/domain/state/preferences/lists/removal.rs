@@ -1,10 +1,11 @@
 //! Removes list entries, for one person or because their import was undone.
 
 use super::entry_rows::entry_time;
-use crate::state::preferences::legacy::copies::derived::Derived;
-use crate::state::preferences::legacy::copies::sources::Source;
+use crate::state::preferences::people::derived::Derived;
+use crate::state::preferences::people::derived::Source;
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Key, Selector, Statement, StatementKind};
+use crate::state::preferences::store::records::Tie;
 use crate::state::{
     State,
     apply::Apply,
@@ -29,6 +30,9 @@ pub struct ListRemoval<'a> {
     pub derivation: Option<Derivation>,
     pub follows: Option<EventId>,
 }
+
+/// A token's entries of one kind in a list.
+type Entry = (NamespaceId, SubjectToken, StatementKind, Vec<PurposeId>);
 
 /// A list whose undone imports are being cleaned up.
 pub struct PendingUndo {
@@ -56,10 +60,11 @@ impl State {
         set: &SetPreference,
         list: &ListName,
         purposes: &[PurposeId],
-    ) -> Vec<(NamespaceId, SubjectToken, StatementKind, Vec<PurposeId>)> {
+    ) -> Vec<Entry> {
         // Remove only the opt-outs that the caller could have seen when making the request.
         let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
-        let orphans = self.orphans(graph);
+        let orphans =
+            if self.supports(Feature::LatestWish) { Vec::new() } else { self.orphans(graph) };
         let mut entries = Vec::new();
         for &owner in graph.namespaces.iter().filter(|other| self.is_within(**other, id)) {
             let name = if owner == id { list.clone() } else { list.qualified(&set.namespace) };
@@ -135,7 +140,29 @@ impl Apply<'_> {
         if entries.is_empty() {
             return Err(not_listed());
         }
-        let before = self.begin_removal(graph)?;
+        let first = if self.state.supports(Feature::LatestWish) {
+            let starts = vec![(
+                id,
+                set.recorded_tokens().iter().map(SubjectToken::without_parent).collect(),
+            )];
+            self.remove_around(starts, Some(self.command.event_id), |apply| {
+                apply.remove_entries(set, entries)
+            })?
+        } else {
+            let before = self.begin_removal(graph)?;
+            let first = self.remove_entries(set, entries)?;
+            self.finish_removal(before, Some(self.command.event_id))?;
+            first
+        };
+        first.map(CommandOutcome::Preference).ok_or_else(not_listed)
+    }
+
+    /// Removes entries from their lists, and returns the first event.
+    fn remove_entries(
+        &mut self,
+        set: &SetPreference,
+        entries: Vec<Entry>,
+    ) -> Result<Option<Recorded>, Rejection> {
         let mut first = None;
         for (partition, subject, kind, purposes) in entries {
             let is_bounce = kind == StatementKind::Bounce;
@@ -163,8 +190,7 @@ impl Apply<'_> {
             })?;
             first = first.or(Some(recorded));
         }
-        self.finish_removal(before, Some(self.command.event_id))?;
-        first.map(CommandOutcome::Preference).ok_or_else(not_listed)
+        Ok(first)
     }
 
     /// Removes the data that undone imports left behind for one batch of identifiers. A record or
@@ -194,9 +220,36 @@ impl Apply<'_> {
         let has_undone_row = state.records.get(&key).iter().any(is_undone)
             || rows
                 .chain(state.records.link_imports(&key))
+                .chain(
+                    state
+                        .records
+                        .tied(&key)
+                        .into_iter()
+                        .flat_map(|tied| &tied.ties)
+                        .filter_map(Tie::imports),
+                )
                 .any(|imports| imports.are_all_undone(&list.undone));
         if !has_undone_row {
             return Ok(());
+        }
+        if state.supports(Feature::LatestWish) {
+            // A row's identifiers go together, so that none is told of another's entry in between.
+            let web = state.web(list.owner, &[subject.without_parent()]);
+            let mut row = web.tokens(state, web.named[0]);
+            for other in web.edges_of(web.named[0]).filter(|edge| edge.is_imported) {
+                row.extend(
+                    web.find(other.to.token).into_iter().flat_map(|id| web.tokens(state, id)),
+                );
+            }
+            return self.remove_around(vec![(list.owner, row.clone())], Some(undone_by), |apply| {
+                for subject in &row {
+                    apply.remove_undone_entries(undo, subject, StatementKind::OptOut)?;
+                    apply.remove_undone_entries(undo, subject, StatementKind::Bounce)?;
+                }
+                row.iter().try_for_each(|one| {
+                    apply.untie_undone(Key::new(partition, one.token), undone_by)
+                })
+            });
         }
         let mut before = self.begin_removal(Graph::unshared(
             state,

@@ -111,6 +111,14 @@ impl Apply<'_> {
             })
             .filter(|(.., rows)| !rows.is_empty())
             .collect();
+        if state.supports(crate::Feature::LatestWish) {
+            let (recorded, joined_accounts) = self.write_about(&row.subject(), true, |apply| {
+                let recorded = apply.record_entries(row)?;
+                apply.add_to_entries(row, entries);
+                Ok(recorded)
+            })?;
+            return Ok(Recorded { joined_accounts, ..recorded });
+        }
         let rings = state.records.rings(keys()).into_iter();
         let mut links: Vec<_> =
             rings.filter_map(|ring| state.link_rows(&ring)).flat_map(|ring| ring.rows).collect();
@@ -292,7 +300,11 @@ impl Apply<'_> {
         let tokens = row
             .tokens
             .iter()
-            .filter(|subject| new_purposes.iter().any(|purpose| is_new(subject, purpose)))
+            // The other identifiers tell whose opt-out it is.
+            .filter(|subject| {
+                state.supports(crate::Feature::LatestWish)
+                    || new_purposes.iter().any(|purpose| is_new(subject, purpose))
+            })
             .map(|subject| EventToken {
                 subject: state.journaled(subject),
                 previous: state.last_revision_at(row.partition, &subject.token),

@@ -51,6 +51,11 @@ impl State {
                 found.insert((self.top_namespace(key.namespace()), name));
             }
         }
+        for (key, tied) in self.records.all_tied() {
+            if tied.ties.iter().any(|tie| tie.kind.is_some()) {
+                found.insert((self.top_namespace(key.namespace()), tied.identifier_type.clone()));
+            }
+        }
         found
     }
 
@@ -69,8 +74,7 @@ impl State {
             stored.any(|(_, records)| records.iter().any(Statement::opts_out))
                 // A marked identifier is never linked.
                 && self.mark(id, tokens) == Mark::Personal
-                && Graph::new(self, id, tokens, &[])
-                    .members
+                && Graph::new(self, id, tokens, &[]).with_ties(self).members
                     .iter()
                     .skip(1)
                     .all(|member| member.subject.identifier_type != *other)

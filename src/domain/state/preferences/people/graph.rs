@@ -6,10 +6,14 @@
 use hashbrown::{HashMap, HashSet};
 use smallvec::SmallVec;
 
+use super::links::Identifier;
 use super::links::Person;
+use super::search::Depth;
+use super::web::Web;
 use crate::state::preferences::store::record::{Key, PointerKind, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Namespace, SubjectToken, Token, limits};
+use std::rc::Rc;
 
 /// The initial capacity of the tables of a search.
 const USUAL_TOKENS: usize = 7;
@@ -177,6 +181,67 @@ impl Graph {
         graph.search(state, self.heirs().len()).with_owners(state)
     }
 
+    /// Adds the links from feature level 20 within each person, as rings of two. They lead to a
+    /// number or a custom ID only if nobody else uses it.
+    #[must_use]
+    pub fn with_ties(mut self, state: &State) -> Self {
+        let mut next = 0;
+        while next < self.members.len().min(limits::MAX_SEARCHED_TOKENS) {
+            for (maker, ends, web) in self.ties_of(state, next) {
+                let is_own = |end: &SubjectToken| {
+                    web.find(end.token)
+                        .is_some_and(|id| web.people[id].is_personal() || web.is_exclusive(id))
+                };
+                if web.find(ends[0].token) == web.find(ends[1].token) || ends.iter().all(is_own) {
+                    let members =
+                        ends.iter().map(|end| self.add_typed(state, maker, end)).collect();
+                    let identifier = |end: &SubjectToken| Identifier {
+                        key: Key::new(maker, end.token),
+                        type_number: 0,
+                    };
+                    self.rings
+                        .push(Ring { identifiers: ends.iter().map(identifier).collect(), members });
+                }
+            }
+            self = self.search_more(state);
+            next += 1;
+        }
+        self
+    }
+
+    /// Returns each tie of a member, with the namespace that made it and that one's web.
+    fn ties_of(&self, state: &State, at: usize) -> Vec<(NamespaceId, [SubjectToken; 2], Rc<Web>)> {
+        let mut all = Vec::new();
+        for own in self.members[at].keys() {
+            for (key, tied) in state.records.ties_of(own.token()) {
+                if state.is_within(key.namespace(), own.namespace()) {
+                    let (maker, from) =
+                        (state.namespaces.owner(key.namespace()), tied.subject(key.token()));
+                    let web = Rc::new(state.web_around(
+                        maker,
+                        &vec![(maker, vec![from.clone()])],
+                        Depth::Stored,
+                    ));
+                    let ends = tied.ties.iter().map(|tie| tie.key(key));
+                    let ends =
+                        ends.filter_map(|end| Some(state.records.tied(&end)?.subject(end.token())));
+                    all.extend(ends.map(|end| (maker, [from.clone(), end], Rc::clone(&web))));
+                }
+            }
+        }
+        all
+    }
+
+    /// Like [`Self::add`], but also gives a member its stored type.
+    fn add_typed(&mut self, state: &State, id: NamespaceId, subject: &SubjectToken) -> usize {
+        let at = self.add(state, id, subject);
+        let member = &mut self.members[at];
+        if member.type_number.is_none() {
+            member.subject = subject.without_parent();
+        }
+        at
+    }
+
     /// Adds the members' devices, and everyone from whom those inherit.
     #[must_use]
     pub fn with_devices(mut self, state: &State) -> Self {
@@ -213,6 +278,17 @@ impl Graph {
         }
         all.sort_unstable_by_key(|(key, _)| *key);
         let mut added = Vec::new();
+        for (maker, [own, other], web) in self.ties_of(state, at) {
+            let is_attached = |end: &SubjectToken| {
+                end.identifier_type.is_device()
+                    && web.find(end.token).is_some_and(|id| !web.people[id].is_personal())
+            };
+            // A device's spellings have the same owners.
+            let is_spelling = is_attached(&own) && is_attached(&other);
+            if is_attached(if owners { &own } else { &other }) && !is_spelling {
+                added.push(self.add_typed(state, maker, &other));
+            }
+        }
         for (key, ends) in all {
             let id = state.namespaces.owner(key.namespace());
             for end in ends.iter().filter(|end| end.is_owner() == owners) {

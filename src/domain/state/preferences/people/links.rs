@@ -1,4 +1,5 @@
-//! Links between the identifiers of one person, stored as a circular linked list (a ring).
+//! The links from before feature level 20, which put all identifiers of a person into a circular
+//! linked list (a ring).
 
 use hashbrown::HashSet;
 use refrain_proto::persisted::UsageSection;
@@ -125,6 +126,9 @@ impl State {
 
     /// Returns the type under which a token is linked. Records do not store types.
     pub fn linked_type(&self, token: Token) -> Option<IdentifierType> {
+        if let Some((_, tied)) = self.records.ties_of(token).first() {
+            return Some(tied.identifier_type.clone());
+        }
         let partition = self.records.linked_in(token).min()?;
         let linked = self.records.linked(Key::new(partition, token))?;
         Some(self.namespaces.subject(linked)?.identifier_type)

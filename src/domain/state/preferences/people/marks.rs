@@ -66,7 +66,11 @@ impl State {
             let key = Key::new(id, one.token);
             self.stored_mark(&key) != mark || mark == Mark::Personal && self.is_reused_here(id, one)
         };
-        if unlink.tokens.iter().any(is_new) {
+        let is_crowd = || {
+            let web = self.web_of_unlink(id, &unlink.tokens);
+            web.named.iter().any(|one| web.people[*one].role == crate::decision::Role::Crowd)
+        };
+        if unlink.tokens.iter().any(is_new) || mark == Mark::Personal && is_crowd() {
             return Ok(());
         }
         let why = match mark {
@@ -95,7 +99,7 @@ impl State {
 }
 
 impl Apply<'_> {
-    pub(super) fn mark_event(
+    pub(crate) fn mark_event(
         &self,
         namespace: &Namespace,
         tokens: &[SubjectToken],

@@ -1,7 +1,4 @@
-//! Links the identifiers of one person when they appear together in a request.
-//!
-//! Opt-outs are propagated across links at write time, so a check never has to look up a person's
-//! other identifiers.
+//! The subject of a write, and the events that link its identifiers.
 
 use crate::state::{JournalScan, State, apply::Apply, registry::NamespaceId};
 use crate::{
@@ -54,10 +51,19 @@ impl State {
             return Ok(());
         }
         for tokens in persons {
+            self.link_named(partition, tokens, event);
+        }
+        Ok(())
+    }
+
+    /// Links identifiers that an event has named together.
+    pub fn link_named(&mut self, partition: NamespaceId, tokens: &[SubjectToken], event: &Event) {
+        if self.supports(Feature::LatestWish) {
+            self.tie(partition, tokens, event);
+        } else {
             self.link(partition, tokens);
             self.fold_link_import(event, partition, tokens);
         }
-        Ok(())
     }
 
     /// Returns the partition that stores the links of a `Linked` event.
@@ -87,7 +93,7 @@ impl State {
 
     /// Returns `false` if none of the tokens is linked. This is cheaper than a search.
     pub fn may_have_links(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> bool {
-        let is_linked = |one: &SubjectToken| self.records.linked_in(one.token).next().is_some();
+        let is_linked = |one: &SubjectToken| self.is_linked(one.token);
         self.is_in_family(self.namespaces.owner(partition)) || tokens.iter().any(is_linked)
     }
 
@@ -165,6 +171,12 @@ impl Apply<'_> {
         for (namespace, persons) in &batch.persons {
             let id = self.state.namespaces.id(namespace)?;
             let mut new = self.state.without_erased_tokens(namespace, persons);
+            if self.state.supports(Feature::LatestWish) {
+                for tokens in &new {
+                    self.write_about(&Subject::new(id, tokens), true, |_| Ok(()))?;
+                }
+                continue;
+            }
             new.retain(|tokens| self.state.would_link(id, tokens).0);
             if !new.is_empty() {
                 self.record_linked(namespace, None, new.clone())?;

@@ -9,6 +9,7 @@
 
 use std::iter;
 
+use crate::state::apply::Apply;
 use crate::state::preferences::store::{
     record::{Key, Pointer, PointerKind},
     records::Number,
@@ -187,5 +188,21 @@ impl State {
                 self.records.put_pointer(key, Pointer::new(PointerKind::SuffixToken, suffix, id));
             }
         }
+    }
+}
+
+impl Apply<'_> {
+    /// Journals the pointers that no other event has carried, in groups of one that link nothing.
+    pub(crate) fn record_pointers(
+        &mut self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> Result<(), Rejection> {
+        let new = tokens.iter().filter(|one| self.state.adds_pointer(id, one));
+        let groups: Vec<_> = new.map(|one| vec![one.clone()]).collect();
+        if !groups.is_empty() {
+            self.record_linked(&self.state.namespace_name(id)?, None, groups)?;
+        }
+        Ok(())
     }
 }

@@ -25,7 +25,18 @@ impl State {
         };
         let home = self.namespaces.id(&unlink.namespace).ok()?;
         let after = self.after_unlink(pending, unlink, at)?;
-        let graph = Graph::unshared(self, home, &unlink.tokens, &[]).with_devices(self);
+        let is_current = self.supports(crate::Feature::LatestWish);
+        let mut affected = Vec::new();
+        if is_current {
+            let web = self.web_of_unlink(home, &unlink.tokens);
+            let spellings =
+                web.spellings.iter().filter(|one| one.trust > super::web::Trust::Ambiguous);
+            affected.extend(spellings.filter_map(|one| {
+                Some((self.namespaces.name(one.namespace)?.clone(), vec![one.subject.clone()]))
+            }));
+        }
+        let mut graph = Graph::unshared(self, home, &unlink.tokens, &affected).with_devices(self);
+        graph.named.truncate(unlink.tokens.len());
         let named = named_identifiers(&graph, unlink);
         let mut changed: Vec<_> = graph.heirs().iter().enumerate().collect();
         changed.retain(|(index, member)| {
@@ -36,7 +47,7 @@ impl State {
         let mut effect = UnlinkEffect {
             stays_linked: after.stays_linked(home, unlink),
             unknown_types: if unlink.mark.is_none() {
-                unknown_types(&graph, unlink)
+                unknown_types(self, &graph, unlink)
             } else {
                 Vec::new()
             },
@@ -54,9 +65,15 @@ impl State {
                 let tokens = member.subjects(self, id);
                 !graph.named.contains(&index)
                     && !tokens.is_empty()
-                    && self.relies_on_earlier_address(id, &tokens, at)
-                    && !after.relies_on_earlier_address(id, &tokens, at)
-                    && !after.opt_outs_of(member, id, at).is_empty()
+                    && if is_current {
+                        !after
+                            .opt_outs_of(member, id, at)
+                            .is_subset(&self.opt_outs_of(member, id, at))
+                    } else {
+                        self.relies_on_earlier_address(id, &tokens, at)
+                            && !after.relies_on_earlier_address(id, &tokens, at)
+                            && !after.opt_outs_of(member, id, at).is_empty()
+                    }
             });
             for (index, member) in &changed {
                 if effect.truncated {
@@ -112,7 +129,10 @@ impl State {
 
     /// Returns whether identifiers that an applied unlink was to separate are still one person.
     fn stays_linked(&self, id: NamespaceId, unlink: &Unlink) -> bool {
-        let graph = Graph::unshared(self, id, &unlink.tokens, &[]);
+        if unlink.mark == Some(crate::Mark::Shared) && self.supports(crate::Feature::LatestWish) {
+            return false;
+        }
+        let graph = Graph::unshared(self, id, &unlink.tokens, &[]).with_ties(self);
         named_identifiers(&graph, unlink).into_iter().any(|one| {
             graph.linked_to(self, Some(id), &[one]).iter().any(|other| {
                 *other != one
@@ -139,6 +159,19 @@ impl State {
                 *counts.entry(name).or_default() += 1;
             }
         }
+        for (key, tied) in self.records.all_tied() {
+            let (id, token) = (self.namespaces.owner(key.namespace()), key.token());
+            if self.namespaces.parent(id).is_some()
+                && tied.is_primary
+                && tied.ties.iter().any(|tie| tie.kind.is_some())
+                && self.shared_token(id, &tied.subject(token)).is_none()
+                && self.link_partitions(id, token).is_empty()
+                && self.records.ties_of(token).first().is_some_and(|(first, _)| first == key)
+                && let Some(name) = self.namespaces.name(id)
+            {
+                *counts.entry(name).or_default() += 1;
+            }
+        }
         counts
     }
 }
@@ -151,11 +184,12 @@ fn named_identifiers(graph: &Graph, unlink: &Unlink) -> Vec<usize> {
 }
 
 /// Returns the type of each named identifier that is linked under none of its spellings.
-fn unknown_types(graph: &Graph, unlink: &Unlink) -> Vec<String> {
+fn unknown_types(state: &State, graph: &Graph, unlink: &Unlink) -> Vec<String> {
     let named: Vec<_> = unlink.tokens.iter().zip(&graph.named).collect();
     let identifiers = named.chunk_by(|_, (next, _)| next.role != TokenRole::Primary);
     let is_unknown = |at: usize| {
-        graph.members[at].type_number.is_none()
+        graph.members[at].keys().all(|key| !state.is_linked(key.token()))
+            && graph.members[at].type_number.is_none()
             && graph.attachments.iter().all(|(_, device)| *device != at)
     };
     identifiers

@@ -1,27 +1,12 @@
-//! Removes links, and settles the inherited opt-outs after any removal of links or statements.
+//! The events that remove links.
 
-use super::graph::Graph;
 use super::links::{Identifier, Person};
-use super::person::Subject;
 use crate::state::preferences::Key;
-use crate::state::preferences::legacy::copies::old_copies::LegacyCopy;
-use crate::state::preferences::legacy::copies::sources::Inheritance;
-use crate::state::preferences::lists::link_rows::LinkRows;
+use crate::state::preferences::store::records::Tie;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
-    Derivation, Detail, Event, EventId, EventKind, Feature, IdentifierType, Mark, Rejection, Reply,
-    SubjectToken, Unlink,
+    Derivation, Detail, Event, EventId, EventKind, Feature, Rejection, Reply, SubjectToken, Unlink,
 };
-
-/// The situation before links or statements are removed.
-pub struct BeforeRemoval {
-    pub graph: Graph,
-    /// The rows behind the links in lists. The links of those that the caller drops are removed.
-    pub rows: Vec<LinkRows>,
-    inheritances: Vec<Inheritance>,
-    legacy_copies: Vec<LegacyCopy>,
-    first_event: usize,
-}
 
 impl State {
     /// Applies an `Unlinked` event. If the event belongs to a list, only that list's links are
@@ -32,6 +17,15 @@ impl State {
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
         let partition = self.namespaces.partition_of(event)?;
+        let is_current = self.supports(Feature::LatestWish);
+        if let (Some(Derivation::Undone), [first, others @ ..]) = (event.derivation, tokens) {
+            let is_named = |tie: &Tie| others.iter().any(|one| one.token.bytes == tie.to);
+            self.records.untie(Key::new(partition, first.token), is_named);
+            return Ok(());
+        }
+        if is_current && event.list.is_none() {
+            self.untie(partition, tokens, event.derivation == Some(Derivation::Split));
+        }
         let is_approved = event.change_id.is_some() && event.derivation.is_none();
         if is_approved && self.supports(Feature::DecidingTypes) {
             // The usual reason to unlink a number is that it has a new owner.
@@ -40,7 +34,7 @@ impl State {
         for subject in tokens {
             if event.list.is_none()
                 && event.derivation.is_none()
-                && self.unlink_detaches(partition, subject)
+                && (is_current || self.unlink_detaches(partition, subject))
             {
                 self.detach(partition, subject.token);
             }
@@ -72,34 +66,16 @@ impl State {
         if !self.supports(Feature::Inheritance) {
             return Ok(self.legacy_are_linked(id, &unlink.tokens));
         }
-        let graph = Graph::unshared(self, id, &unlink.tokens, &[]);
-        let detaches = |within: &NamespaceId| {
-            let mut named =
-                graph.named.iter().flat_map(|at| graph.members[*at].subjects(self, *within));
-            self.is_within(*within, id) && named.any(|one| self.unlink_detaches(*within, &one))
-        };
-        let has_own_link = graph.rings.iter().any(|ring| {
-            self.is_within(ring.identifiers[0].key.namespace(), id)
-                && ring.members.iter().any(|at| graph.named.contains(at))
-        }) || !unlink.together && graph.namespaces.iter().any(detaches);
-        let person = graph.linked_to(self, None, &graph.named[..1]);
-        let mut named = unlink.tokens.iter().zip(&graph.named);
-        let why = if !has_own_link && self.namespaces.parent(id).is_some() {
-            "this namespace has not linked the identifiers; if a related namespace has, unlink \
-             them in the parent"
-        } else if unlink.together
-            && named.any(|(one, at)| one.role == crate::TokenRole::Primary && !person.contains(at))
-        {
-            "only identifiers that are linked to each other can stay together"
+        if self.supports(Feature::LatestWish) {
+            self.separates(id, unlink)
         } else {
-            return Ok(has_own_link);
-        };
-        Err(Rejection::LinkInvalid { why })
+            self.separates_ring(id, unlink)
+        }
     }
 }
 
 /// Divides a ring into the given tokens and the others.
-fn split(ring: Person, tokens: &[SubjectToken]) -> (Vec<Identifier>, Vec<Identifier>) {
+pub(crate) fn split(ring: Person, tokens: &[SubjectToken]) -> (Vec<Identifier>, Vec<Identifier>) {
     ring.into_iter().partition(|one| tokens.iter().any(|named| named.token == one.key.token()))
 }
 
@@ -117,65 +93,10 @@ impl Apply<'_> {
 
     /// Applies an approved unlink.
     pub fn unlink(&mut self, unlink: &Unlink, event: Event) -> Reply {
-        if !self.state.supports(Feature::Inheritance) {
-            return self.legacy_unlink(unlink, event);
+        if !self.state.supports(Feature::LatestWish) {
+            return self.unlink_with_copies(unlink, event);
         }
-        let id = self.state.namespaces.id(&unlink.namespace)?;
-        let removed_by = (!unlink.keep_opt_outs).then_some(event.id);
-        if let Some(mark) = unlink.mark {
-            let reply = self.record_and_reply(Some(event))?;
-            self.unlink_marked(id, &unlink.tokens, mark, removed_by)?;
-            return Ok(reply);
-        }
-        let removal = self.begin_removal(Graph::unshared(self.state, id, &unlink.tokens, &[]))?;
-        let derivation = event.derivation;
-        let reply =
-            self.record_and_reply(Some(Event { revision: self.state.revision + 1, ..event }))?;
-        self.unlink_members(&removal.graph, id, &removal.graph.named, derivation)?;
-        if unlink.together {
-            // They may have been linked only through the others.
-            let tokens: Vec<_> = unlink.tokens.iter().map(SubjectToken::without_parent).collect();
-            self.record_links(&Subject::new(id, &tokens))?;
-        }
-        self.finish_removal(removal, removed_by)?;
-        if !unlink.shared.is_empty() {
-            let marked = self.mark_event(&unlink.namespace, &unlink.shared, Mark::Shared);
-            self.record(Event { id: self.derived_id(), ..marked })?;
-            // An address may have been mistyped, so it stays with the person who has it now.
-            let mut numbers = unlink.shared.clone();
-            numbers.retain(|one| one.identifier_type == IdentifierType::PHONE);
-            self.unlink_marked(id, &numbers, Mark::Shared, removed_by)?;
-        }
-        Ok(reply)
-    }
-
-    /// Removes the links of members in a namespace and its children.
-    pub(crate) fn unlink_members(
-        &mut self,
-        graph: &Graph,
-        within: NamespaceId,
-        members: &[usize],
-        derivation: Option<Derivation>,
-    ) -> Result<(), Rejection> {
-        for &id in &graph.namespaces {
-            let state = &*self.state;
-            let subjects = members.iter().flat_map(|at| graph.members[*at].subjects(state, id));
-            let mut tokens: Vec<_> = subjects.map(|one| one.without_parent()).collect();
-            let detaches =
-                |one: &SubjectToken| derivation.is_none() && state.unlink_detaches(id, one);
-            tokens.retain(|one| !state.link_partitions(id, one.token).is_empty() || detaches(one));
-            let keys = tokens.iter().flat_map(|one| {
-                state.link_partitions(id, one.token).into_iter().map(|id| Key::new(id, one.token))
-            });
-            let changes = |ring| derivation.is_none() || !split(ring, &tokens).1.is_empty();
-            if state.is_within(id, within)
-                && (state.records.rings(keys).into_iter().any(changes)
-                    || tokens.iter().any(detaches))
-            {
-                self.record_unlinked(id, tokens, derivation, None)?;
-            }
-        }
-        Ok(())
+        self.separate(unlink, event)
     }
 
     pub fn record_unlinked(
@@ -193,45 +114,5 @@ impl Apply<'_> {
             follows,
             ..self.event(EventKind::Unlinked, Detail::Unlinked(tokens))
         })
-    }
-
-    /// Runs before links or statements of a graph's members are removed.
-    pub fn begin_removal(&mut self, graph: Graph) -> Result<BeforeRemoval, Rejection> {
-        let graph = graph.with_devices(self.state);
-        self.keep_orphans(&graph)?;
-        let state = &*self.state;
-        Ok(BeforeRemoval {
-            rows: graph
-                .rings
-                .iter()
-                .filter(|ring| ring.members.iter().all(|at| *at < graph.heirs().len()))
-                .filter_map(|ring| state.link_rows(&ring.identifiers))
-                .collect(),
-            inheritances: graph.inheritances(state),
-            legacy_copies: state.legacy_copies(&graph),
-            first_event: self.events.len(),
-            graph,
-        })
-    }
-
-    /// Ends the opt-outs that have lost their source with the event `removed_by`, or keeps them if
-    /// there is no such event.
-    pub fn finish_removal(
-        &mut self,
-        before: BeforeRemoval,
-        removed_by: Option<EventId>,
-    ) -> Result<(), Rejection> {
-        for rows in before.rows {
-            self.regroup(&rows, removed_by)?;
-        }
-        let graph = before.graph.again(self.state);
-        match removed_by {
-            Some(event) => self.release_legacy_copies(&before.legacy_copies, event)?,
-            None => self.keep_lost(&before.inheritances, &graph)?,
-        }
-        let changes = self.state.derive(&graph, removed_by);
-        self.record_derived(changes, Some(Derivation::Inherited), None)?;
-        self.update_decisions(before.first_event);
-        Ok(())
     }
 }

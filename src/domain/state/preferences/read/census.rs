@@ -175,6 +175,14 @@ impl State {
             used.map(move |(id, _)| Key::new(id, token))
         };
         keys.clear();
+        if self.supports(crate::Feature::LatestWish) {
+            if self.may_have_links(owner, std::slice::from_ref(subject)) {
+                return keys.extend(
+                    self.own_tokens(owner, subject).iter().flat_map(|one| keys_of(one.token)),
+                );
+            }
+            return keys.extend(keys_of(subject.token));
+        }
         if self.is_in_family(owner) {
             let graph = Graph::new(self, owner, std::slice::from_ref(subject), &[]);
             let person = graph.linked_to(self, Some(owner), &[0]).into_iter();
@@ -198,7 +206,7 @@ impl State {
         tokens: &[SubjectToken],
         at: Millis,
     ) -> Vec<(&PurposeName, Reason)> {
-        let subject = self.merge_subject(owner, tokens);
+        let subject = self.gather(owner, tokens);
         let reasons = self.registry.purposes().filter_map(|purpose| {
             let query = DecisionQuery {
                 namespace: self.namespaces.name(owner)?,
@@ -211,7 +219,7 @@ impl State {
                 region: None,
             };
             let id = self.registry.id(&purpose.name)?;
-            let verdict = self.merged_verdict(&query, &subject, (id, purpose), false);
+            let verdict = self.verdict_of(&query, &subject, (id, purpose));
             Some((&purpose.name, verdict.reason))
         });
         reasons.collect()

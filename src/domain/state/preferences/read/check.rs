@@ -1,6 +1,7 @@
 //! Validates a check and resolves its names. [`super::decide`] then evaluates it.
 
 use super::decide::{DecisionQuery, Verdict};
+use crate::decision::{ChoiceKind, Denial, Origin};
 use crate::state::State;
 use crate::state::registry::NamespaceId;
 use crate::{
@@ -12,6 +13,7 @@ use crate::{
     token::{SubjectToken, Token},
     validate::{check_tokens, reject_identifier},
 };
+use std::collections::BTreeSet;
 
 /// The origin of the opt-outs that deny a purpose for one identifier.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,11 +28,11 @@ pub struct OptOutOrigin<'a> {
 
 /// A validated query that can be repeated for other subjects.
 pub struct CheckPlan<'a> {
-    state: &'a State,
-    query: DecisionQuery<'a>,
-    namespace: NamespaceId,
-    id: PurposeId,
-    purpose: &'a Purpose,
+    pub(crate) state: &'a State,
+    pub(crate) query: DecisionQuery<'a>,
+    pub(crate) namespace: NamespaceId,
+    pub(crate) id: PurposeId,
+    pub(crate) purpose: &'a Purpose,
 }
 
 impl CheckPlan<'_> {
@@ -44,40 +46,40 @@ impl CheckPlan<'_> {
     /// Returns the origin of an identifier's opt-outs, or `None` if it has not opted out.
     pub fn origin(&self, tokens: &[SubjectToken]) -> Option<OptOutOrigin<'_>> {
         let state = self.state;
-        let namespaces = &self.state.namespaces;
-        let parent = namespaces.parent(self.namespace);
-        // Returns the revision of the oldest opt-out, ignoring all lists but one.
-        let denied_since = |list: Option<NamespaceId>| {
-            let owner = |id| {
-                if Some(id) == list { namespaces.owner(id) } else { id }
-            };
-            let merged = state.records.merge(state, self.namespace, owner, tokens);
-            let view = merged.view(state.evaluation_time(self.query.at));
-            let mut since = None;
-            state.for_each_denial(view, self.id, &|_, record| record.opts_out(), |denial| {
-                since = since.into_iter().chain([denial.record.revision()]).min();
-            });
-            since
+        if !state.supports(crate::Feature::LatestWish) {
+            return self.legacy_origin(tokens);
+        }
+        let web = state.web(self.namespace, tokens);
+        let mut denials =
+            web.check(state, &web.named, state.evaluation_time(self.query.at)).denials(self.id);
+        denials.retain(|denial| denial.choice.kind != ChoiceKind::OptIn);
+        // A relative's list is not this namespace's business.
+        let list = |denial: &Denial<'_>| {
+            let list = state.namespaces.list_info(denial.choice.key.namespace())?;
+            (denial.choice.origin != Origin::Relative).then_some(&list.name)
         };
-        let direct = denied_since(None);
-        let in_parent = tokens.iter().filter_map(|own| own.in_parent(parent?.0));
-        let all_tokens = tokens.iter().cloned().chain(in_parent);
-        let partitions = all_tokens.flat_map(|subject| state.records.of_token(subject.token));
-        let lists = partitions
-            .filter_map(|(id, _)| Some((&namespaces.list_info(id)?.name, denied_since(Some(id))?)));
-        let (mut lists, revisions): (Vec<_>, Vec<_>) = lists.unzip();
-        lists.retain(|_| direct.is_none());
-        lists.sort_unstable();
-        lists.dedup();
+        let lists: Option<BTreeSet<_>> = denials.iter().map(list).collect();
+        // The identifier was denied from its notice, which can be later than the opt-out.
+        let since = |denial: &Denial<'_>| {
+            web.cited(state, denial).unwrap_or(denial.choice.record).revision()
+        };
         Some(OptOutOrigin {
-            since: revisions.into_iter().chain(direct).min()?,
-            is_direct: direct.is_some(),
-            lists,
+            since: denials.iter().map(since).min()?,
+            is_direct: lists.is_none(),
+            lists: lists.into_iter().flatten().collect(),
         })
     }
 
     /// Returns the smallest token among the identifiers that are linked to `subject`.
     pub fn person(&self, subject: &SubjectToken) -> Token {
+        if self.state.supports(crate::Feature::LatestWish) {
+            let own = self.state.own_tokens(self.namespace, subject);
+            return own
+                .iter()
+                .map(|one| one.token)
+                .min_by_key(|token| token.bytes)
+                .unwrap_or(subject.token);
+        }
         let linked = self.state.persons(self.namespace, std::slice::from_ref(subject));
         let tokens = linked.iter().flatten().map(|other| other.key.token());
         tokens.min_by_key(|token| token.bytes).unwrap_or(subject.token)

@@ -1,7 +1,10 @@
-//! Evaluates a check, in the order of "How a check is evaluated" in `docs/design/decisions.md`.
+//! Evaluates a check: supplies the rules of [`crate::decision`] with defaults and overrides, and turns
+//! their finding into a verdict.
 
+use crate::decision::{Check, ChoiceKind, Denial, Finding};
 use crate::state::State;
 use crate::state::preferences::store::record::Statement;
+use crate::state::preferences::{Key, MergedSubject, people::web::Web};
 use crate::state::registry::NamespaceId;
 use crate::{
     change::Override,
@@ -93,8 +96,32 @@ impl State {
         purpose: &Purpose,
         overrides: bool,
     ) -> Verdict {
-        let subject = self.merge_subject(namespace, query.tokens);
-        self.merged_verdict(query, &subject, (id, purpose), overrides)
+        self.evaluation(query, namespace, (id, purpose), overrides)
+            .of(&self.gather(namespace, query.tokens))
+    }
+
+    /// Reads everything that decides about a subject, for any number of purposes.
+    #[inline]
+    pub(crate) fn gather<'a>(&self, id: NamespaceId, tokens: &'a [SubjectToken]) -> Gathered<'a> {
+        if self.supports(Feature::LatestWish) {
+            Gathered::Current { web: self.web(id, tokens), is_one_check: true }
+        } else {
+            Gathered::Legacy(self.merge_subject(id, tokens))
+        }
+    }
+
+    /// Like [`Self::verdict`], for a gathered subject and without overrides.
+    pub(crate) fn verdict_of(
+        &self,
+        query: &DecisionQuery<'_>,
+        subject: &Gathered<'_>,
+        purpose: (PurposeId, &Purpose),
+    ) -> Verdict {
+        let namespace = match subject {
+            Gathered::Current { web, .. } => web.namespace,
+            Gathered::Legacy(merged) => merged.namespace,
+        };
+        self.evaluation(query, namespace, purpose, false).of(subject)
     }
 
     /// Returns whether an override may suspend an opt-out that is within the override's scope.
@@ -106,5 +133,198 @@ impl State {
         active_override.terms.subject.is_none()
             || !self.supports(Feature::NewerOptOutsBeatOverrides)
             || stated_at < active_override.proposed_at
+    }
+}
+
+/// The input of the rules of the cluster's feature level.
+pub(crate) enum Gathered<'a> {
+    Current { web: Web, is_one_check: bool },
+    Legacy(MergedSubject<'a>),
+}
+
+impl Gathered<'_> {
+    /// Checks each identifier on its own instead. The most restrictive result is the verdict.
+    #[must_use]
+    pub fn separately(self) -> Self {
+        match self {
+            Self::Current { web, .. } => Self::Current { web, is_one_check: false },
+            Self::Legacy(merged) => Self::Legacy(MergedSubject { is_one_check: false, ..merged }),
+        }
+    }
+}
+
+/// One check of one purpose.
+#[derive(Clone, Copy)]
+pub(crate) struct Evaluation<'a> {
+    pub state: &'a State,
+    pub query: &'a DecisionQuery<'a>,
+    pub namespace: NamespaceId,
+    pub id: PurposeId,
+    pub purpose: &'a Purpose,
+    pub at: Millis,
+    /// Whether any override may apply.
+    pub has_overrides: bool,
+}
+
+impl State {
+    #[inline]
+    pub(crate) fn evaluation<'a>(
+        &'a self,
+        query: &'a DecisionQuery<'a>,
+        namespace: NamespaceId,
+        (id, purpose): (PurposeId, &'a Purpose),
+        overrides: bool,
+    ) -> Evaluation<'a> {
+        // A local clock that is far behind the log time cannot tell whether an override has
+        // expired.
+        let clock_is_current = !self.is_ahead_of(query.at);
+        Evaluation {
+            state: self,
+            query,
+            namespace,
+            id,
+            purpose,
+            at: self.evaluation_time(query.at),
+            has_overrides: overrides && clock_is_current && !self.overrides.is_empty(),
+        }
+    }
+}
+
+impl Evaluation<'_> {
+    /// Returns the ID of an override that suspends `record` for the purpose `denied`. Overrides
+    /// suspend only opt-outs, not expired or outdated consent.
+    pub(crate) fn override_for(
+        &self,
+        token: &SubjectToken,
+        denied: PurposeId,
+        record: &Statement,
+    ) -> Option<EventId> {
+        if !self.has_overrides || !record.opts_out() {
+            return None;
+        }
+        let state = self.state;
+        let query = self.query;
+        let name = &state.registry.purpose(denied).unwrap_or(self.purpose).name;
+        let found = state.overrides.values().find(|active| {
+            active.suspends(query.namespace, token, name, query.service, self.at)
+                && state.suspends(active, record)
+        });
+        found.map(|active| active.id)
+    }
+
+    /// Returns whether the purpose is denied by default for this person. The default can vary by
+    /// region. If the region in the check differs from the person's recorded region, the stricter
+    /// default applies.
+    pub(crate) fn denies_by_default(&self, tokens: &[SubjectToken]) -> bool {
+        let purpose = self.purpose;
+        if purpose.regions.is_empty() {
+            return purpose.default_deny;
+        }
+        match (self.query.region, self.recorded_region(tokens)) {
+            (Some(one), Some(other)) => purpose.denies(Some(one)) || purpose.denies(Some(other)),
+            (one, other) => purpose.denies(one.or(other)),
+        }
+    }
+
+    pub fn recorded_region(&self, tokens: &[SubjectToken]) -> Option<Region> {
+        let records = &self.state.records;
+        let mut full_tokens = tokens.iter().filter(|subject| !subject.role.only_denies());
+        full_tokens.find_map(|subject| records.region(&Key::new(self.namespace, subject.token)))
+    }
+
+    pub(crate) fn verdict(
+        &self,
+        decision: Decision,
+        reason: Reason,
+        record: Option<&Statement>,
+    ) -> Verdict {
+        Verdict {
+            decision,
+            reason,
+            event_id: record.map(Statement::event_id),
+            revision: self.state.revision,
+            evaluated_at: self.at,
+            override_id: None,
+            refused_part: None,
+            holds_until: None,
+        }
+    }
+}
+
+impl Evaluation<'_> {
+    fn of(&self, subject: &Gathered<'_>) -> Verdict {
+        let (web, size) = match subject {
+            Gathered::Legacy(merged) => return self.evaluate(merged),
+            Gathered::Current { web, is_one_check: true } => (web, web.named.len().max(1)),
+            Gathered::Current { web, is_one_check: false } => (web, 1),
+        };
+        if self.purpose.essential {
+            return self.verdict(Decision::Allow, Reason::Essential, None);
+        }
+        let findings = web
+            .named
+            .chunks(size)
+            .map(|named| self.find(web, web.check(self.state, named, self.at)));
+        // A query has at least one identifier. Fail closed anyway.
+        self.verdict_for(
+            web,
+            findings.min_by_key(|one| !one.denies()).unwrap_or(Finding::DefaultDeny(0)),
+        )
+    }
+
+    /// Applies the rules to a check of some of a web's identifiers.
+    pub(crate) fn find<'a>(&self, web: &Web, check: Check<'a>) -> Finding<'a> {
+        let denies_by_default = |id| self.denies_by_default(web.sent(self.query.tokens, id));
+        match check.decide(self.id, &denies_by_default, &|denial| self.suspended_by(web, denial)) {
+            finding if web.is_truncated && !finding.denies() => {
+                Finding::DefaultDeny(check.named[0])
+            }
+            finding => finding,
+        }
+    }
+
+    /// Returns the override that suspends a denial. Overrides do not apply to erased people.
+    pub(crate) fn suspended_by(&self, web: &Web, denial: &Denial<'_>) -> Option<EventId> {
+        if !self.has_overrides {
+            return None;
+        }
+        let tokens = web.sent(self.query.tokens, denial.denied);
+        let record = denial.choice.record.with_repeat(denial.choice.at);
+        let found = self.override_for(&tokens[0], denial.purpose, &record)?;
+        (!self.state.was_erased(self.namespace, tokens)).then_some(found)
+    }
+
+    pub(crate) fn verdict_for(&self, web: &Web, finding: Finding<'_>) -> Verdict {
+        let deny = |reason, record| self.verdict(Decision::Deny, reason, record);
+        let allow = |reason, record| {
+            let expiries = web.people.choices().filter_map(|one| one.record.valid_until());
+            let holds_until = expiries.filter(|end| *end > self.at).min();
+            Verdict { holds_until, ..self.verdict(Decision::Allow, reason, record) }
+        };
+        match finding {
+            Finding::Denied(denial) => {
+                let reason = match denial.choice.kind {
+                    ChoiceKind::OptIn => Reason::ConsentEnded,
+                    ChoiceKind::Bounce => Reason::Bounced,
+                    ChoiceKind::OptOut | ChoiceKind::Erasure | ChoiceKind::Unconfirmed => {
+                        Reason::OptedOut
+                    }
+                };
+                let part =
+                    (denial.purpose != self.id).then(|| self.state.registry.name(denial.purpose));
+                Verdict {
+                    refused_part: part.flatten(),
+                    ..deny(reason, web.cited(self.state, &denial).as_ref())
+                }
+            }
+            Finding::Unconfirmed(_, choice) => deny(Reason::Unconfirmed, Some(&choice.record)),
+            Finding::DefaultDeny(_) => deny(Reason::DefaultDeny, None),
+            Finding::Overridden(_, id) => Verdict {
+                override_id: Some(id),
+                ..self.verdict(Decision::Allow, Reason::Overridden, None)
+            },
+            Finding::OptedIn(id, choice) => allow(Reason::OptedIn, web.cited_consent(id, choice)),
+            Finding::DefaultAllow => allow(Reason::DefaultAllow, None),
+        }
     }
 }

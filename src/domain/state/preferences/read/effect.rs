@@ -1,5 +1,6 @@
 //! Evaluates stored preferences for an export, so that its readers need no precedence rules.
 
+use super::decide::Gathered;
 use super::decide::{DecisionQuery, Reason};
 use super::query::StoredPreference;
 use crate::state::State;
@@ -26,10 +27,10 @@ impl State {
     ) -> Option<PreferenceEffect> {
         let namespace = self.namespaces.id(&stored.namespace).ok()?;
         let id = self.registry.id(&stored.purpose)?;
-        // Records do not store the identifier type, and decisions do not depend on it.
+        // Only links store the identifier type, and without links it affects no decision.
         let token = SubjectToken::new(IdentifierType::PHONE, stored.token);
         let tokens = [self.extended(namespace, token)];
-        let subject = self.merge_subject(namespace, &tokens);
+        let subject = self.gather(namespace, &tokens);
         let mut effect = PreferenceEffect::default();
         if stored.list.is_some() {
             effect.opted_out_at = Some(stored.stated_at);
@@ -39,11 +40,23 @@ impl State {
             effect.opted_out_at = opt_outs.map(Statement::last_stated).max();
         }
         if stored.change == crate::Change::OptIn {
-            let (_, merged) = subject.first.as_ref()?;
-            let view = self.identifier_view(namespace, &tokens, merged, self.evaluation_time(at));
-            effect.ended = stored.valid_until.is_some_and(|end| end <= view.at)
+            let now = self.evaluation_time(at);
+            effect.ended = stored.valid_until.is_some_and(|end| end <= now)
                 || self.registry.outdates(id, stored.revision)
-                || self.denial_at(view, id, &|_| true).is_some();
+                || match &subject {
+                    Gathered::Current { web, .. } => {
+                        !web.check(self, &web.named, now).direct_denials(id).is_empty()
+                    }
+                    Gathered::Legacy(merged) => {
+                        let view = self.identifier_view(
+                            namespace,
+                            &tokens,
+                            &merged.first.as_ref()?.1,
+                            now,
+                        );
+                        self.denial_at(view, id, &|_| true).is_some()
+                    }
+                };
         }
         let service = ServiceName::parse("").ok()?;
         for purpose in purposes {
@@ -57,7 +70,7 @@ impl State {
                 at,
                 region: None,
             };
-            let verdict = self.merged_verdict(&query, &subject, self.purpose(purpose).ok()?, false);
+            let verdict = self.verdict_of(&query, &subject, self.purpose(purpose).ok()?);
             match verdict.reason {
                 Reason::OptedOut
                 | Reason::Bounced

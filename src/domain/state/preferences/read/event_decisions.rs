@@ -6,7 +6,6 @@ use smallvec::SmallVec;
 use super::decide::DecisionQuery;
 use crate::state::State;
 use crate::state::preferences::Statement;
-use crate::state::preferences::legacy::copies::merge::MergedSubject;
 use crate::{
     command::{Change, Decision},
     event::{Event, EventKind, EventToken},
@@ -49,10 +48,10 @@ impl State {
         let is_complete =
             self.check_parent_tokens(id, tokens).is_ok() && !(phone && self.has_lists(id));
         // Consumers apply an event's decisions to each of its tokens.
-        let subject = MergedSubject { is_one_check: false, ..self.merge_subject(id, tokens) };
+        let subject = self.gather(id, tokens).separately();
         let decided = self.affected_purposes(&event).into_iter().filter_map(|at| {
             let purpose = self.registry.purpose(at).filter(|purpose| !purpose.essential)?;
-            let verdict = self.merged_verdict(&query, &subject, (at, purpose), false);
+            let verdict = self.verdict_of(&query, &subject, (at, purpose));
             let certain = is_complete || verdict.decision == Decision::Deny;
             certain.then(|| (purpose.name.clone(), verdict.decision))
         });
@@ -83,8 +82,10 @@ impl State {
         };
         if event.kind == EventKind::Released
             || event.derivation.is_some() && event.tokens.iter().any(has_opt_in)
+            || (event.derivation.is_some() || event.is_backdated)
+                && self.supports(Feature::LatestWish)
         {
-            permitted = ids(&mut event.purposes.iter());
+            permitted = ids(&mut event.affected_purposes());
             named.clone_from(&permitted);
         }
         let related = registry

@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 
 use super::statements::Holder;
-use crate::state::preferences::legacy::copies::timeline::Timeline;
+use super::timeline::Timeline;
 use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::people::web::Web;
 use crate::state::{State, registry::NamespaceId};
 use crate::{
     Event, EventId, Millis, Namespace, PurposeName, Rejection, Revision, SubjectToken, Token,
@@ -34,6 +35,17 @@ pub enum PeriodKind {
     Erased,
 }
 
+impl Period {
+    /// Begins or ends the last period at a time from which `kind` applies.
+    pub(crate) fn advance(periods: &mut Vec<Self>, at: Millis, kind: Option<PeriodKind>) {
+        match (periods.last_mut().filter(|period| period.end.is_none()), kind) {
+            (Some(period), None) => period.end = Some(at),
+            (None, Some(kind)) => periods.push(Self { kind, start: at, end: None }),
+            (Some(_), Some(_)) | (None, None) => {}
+        }
+    }
+}
+
 /// A validated namespace and purpose, for which periods can be found.
 #[derive(Clone, Copy)]
 pub struct PeriodQuery<'a> {
@@ -46,7 +58,9 @@ pub struct PeriodQuery<'a> {
 pub struct AuditedSubject<'a> {
     pub(crate) query: PeriodQuery<'a>,
     pub(crate) tokens: &'a [SubjectToken],
+    /// The linked identifiers. The graph is empty from feature level 20, and the web is missing below it.
     pub(crate) graph: Graph,
+    web: Option<Web>,
     pub(crate) holders: Vec<Holder>,
 }
 
@@ -72,9 +86,20 @@ impl<'a> PeriodQuery<'a> {
         let state = self.state;
         check_tokens(tokens)?;
         state.check_parent_tokens(self.namespace, tokens)?;
+        if state.supports(crate::Feature::LatestWish) {
+            let web = state.web(self.namespace, tokens);
+            let holders = Holder::in_web(state, &web);
+            return Ok(AuditedSubject {
+                query: self,
+                tokens,
+                graph: Graph::default(),
+                web: Some(web),
+                holders,
+            });
+        }
         let graph = Graph::new(state, self.namespace, tokens, &[]).with_devices(state);
         let holders = Holder::all(state, &graph);
-        Ok(AuditedSubject { query: self, tokens, graph, holders })
+        Ok(AuditedSubject { query: self, tokens, graph, web: None, holders })
     }
 }
 
@@ -91,13 +116,11 @@ impl AuditedSubject<'_> {
     /// Returns the subject's periods, given the events from [`Self::heads`], oldest first. Periods
     /// of different kinds can overlap.
     pub fn periods(&self, history: &[Event]) -> Vec<Period> {
-        let timeline = Timeline::new(self, history);
-        let identifiers = || SubjectToken::identifiers(self.tokens);
-        let statements = || identifiers().flat_map(|tokens| timeline.of(tokens));
-        let mut periods = Vec::new();
-        if statements().any(|one| one.record.opts_out()) {
-            periods = timeline.opted_out_periods();
-        }
+        let (mut periods, statements) = match &self.web {
+            Some(web) => Timeline::new(self.query, web, &self.holders, history).evaluate(),
+            None => self.legacy_periods(history),
+        };
+        let statements = || statements.iter();
         let mut undated: BTreeSet<_> = statements()
             .filter_map(|one| Some((one.earliest_opt_out?, one.record.stated_at())))
             .collect();
@@ -115,7 +138,8 @@ impl AuditedSubject<'_> {
 
     fn erased_at(&self) -> Option<Millis> {
         let PeriodQuery { state, namespace, .. } = self.query;
-        let is_named = |holder: &&Holder| self.graph.named.contains(&holder.member);
+        let named = self.web.as_ref().map_or(&self.graph.named[..], |web| &web.named);
+        let is_named = |holder: &&Holder| named.contains(&holder.member);
         let keys = self.holders.iter().filter(is_named).map(|holder| holder.key);
         let parent = state.namespaces.parent(namespace);
         keys.filter(|key| key.namespace() == namespace || Some(key.namespace()) == parent)

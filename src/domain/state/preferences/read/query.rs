@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashSet;
 
+use super::decide::Gathered;
 use super::decide::{DecisionQuery, Verdict};
+use crate::decision::ChoiceKind;
 use crate::state::State;
 use crate::state::preferences::store::record::{Key, Layer, Record, Statement, StatementKind};
 use crate::state::registry::NamespaceId;
@@ -130,22 +132,34 @@ impl State {
             let typed = |preference| (subject.identifier_type.clone(), preference);
             records.extend(active.into_iter().map(typed));
         }
+        let all = self.gather(namespace_id, tokens);
         let decisions = self.registry.purposes().filter_map(|purpose| {
             let id = self.registry.id(&purpose.name)?;
             self.floors.check(&self.registry, id, schema_version).ok()?;
             // Ignore overrides, so that the result reflects the person's own choice. Overrides
             // apply only to checks, where each use can be attributed and counted.
-            let verdict = self.merged_verdict(query, &all, (id, purpose), false);
+            let verdict = self.verdict_of(query, &all, (id, purpose));
             Some((purpose.name.clone(), verdict))
         });
         let days = u64::from(self.namespaces.ask_again_after(namespace_id));
-        let named = self.merge_subject(namespace_id, requested.tokens);
+        let named = self.gather(namespace_id, requested.tokens);
         let ask_again_at = self.registry.purposes().filter_map(|purpose| {
             let id = self.registry.id(&purpose.name)?;
-            let denials = self.denials(&named, id, requested.at, |view| {
+            let denials = match &named {
+                Gathered::Current { web, .. } => {
+                    let mut denials =
+                        web.check(self, &web.named, self.evaluation_time(requested.at)).denials(id);
+                    denials.retain(|one| one.choice.kind != ChoiceKind::Bounce);
+                    denials
+                        .iter()
+                        .map(|one| Some(one.choice.record.with_repeat(one.choice.at)))
+                        .collect()
+                }
                 // A newer bounce must not hide an opt-out.
-                self.newest_denial_among(view, id, &|_, record| !record.is_bounce())
-            });
+                Gathered::Legacy(named) => self.denials(named, id, requested.at, |view| {
+                    self.newest_denial_among(view, id, &|_, record| !record.is_bounce())
+                }),
+            };
             let opt_outs = denials.into_iter().flatten().filter(Statement::opts_out);
             let opt_out_times =
                 opt_outs.map(|record| record.received_at().max(record.repeated_at()));
@@ -163,35 +177,6 @@ impl State {
             revision: self.revision,
             last_revision: self.last_revision_of(namespace, requested.tokens),
         })
-    }
-
-    /// Returns the linked identifiers of the given tokens, grouped by person. An identifier without
-    /// links is returned as a group of one.
-    pub fn identifiers(
-        &self,
-        namespace: &Namespace,
-        tokens: &[SubjectToken],
-    ) -> Result<Vec<Vec<SubjectToken>>, Rejection> {
-        let id = self.namespaces.id(namespace)?;
-        let with_role = |role| tokens.iter().filter(move |subject| subject.role == role).cloned();
-        let known: Vec<SubjectToken> = with_role(TokenRole::Primary)
-            .chain(with_role(TokenRole::Alternate))
-            .chain(with_role(TokenRole::Alias))
-            .collect();
-        let subject = |identifier| Some(self.extended(id, self.namespaces.subject(identifier)?));
-        let persons = self
-            .persons(id, &known)
-            .into_iter()
-            .map(|all| all.into_iter().filter_map(subject).collect())
-            .filter(|all: &Vec<SubjectToken>| {
-                // Omit an alternate token that has no links. It is just another hash of an
-                // identifier that the primary token already represents.
-                all.len() > 1
-                    || with_role(TokenRole::Primary).any(|subject| subject.token == all[0].token)
-            });
-        let unlinked =
-            with_role(TokenRole::Primary).filter(|subject| self.identifier(id, subject).is_none());
-        Ok(persons.chain(unlinked.map(|subject| vec![subject])).collect())
     }
 
     /// Returns all active records, in the same order on every node. This is a full scan, so call it

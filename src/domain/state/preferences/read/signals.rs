@@ -1,8 +1,9 @@
 //! Evaluates a browser signal without recording it.
 
+use crate::state::Key;
 use crate::state::State;
 use crate::{
-    ids::{Millis, Revision},
+    ids::Revision,
     names::{Namespace, PurposeName},
     rejection::Rejection,
     token::SubjectToken,
@@ -23,11 +24,16 @@ impl State {
             return Ok(purposes);
         }
         let mut recorded = self.signal_settings(namespace);
-        for (tokens, merged) in self.merge_subject(namespace, tokens).identifiers() {
-            let view = self.identifier_view(namespace, tokens, merged, Millis(0));
+        for identifier in SubjectToken::identifiers(tokens) {
+            let own = identifier
+                .iter()
+                .filter(|one| !one.role.only_denies())
+                .flat_map(SubjectToken::parts);
+            let own: Vec<_> =
+                own.map(|token| self.records.get(&Key::new(namespace, token))).collect();
             recorded.retain(|id| {
-                let signal = view.own.signal_at(*id);
-                signal.is_some_and(|record| record.opts_out() && record.revision() <= revision)
+                let mut signals = own.iter().filter_map(|records| records.signal_at(*id));
+                signals.any(|record| record.revision() <= revision)
             });
         }
         let recorded = self.names(&recorded);

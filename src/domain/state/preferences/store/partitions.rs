@@ -5,6 +5,7 @@
 //! partitions of that namespace.
 
 use super::records::SubjectRecords;
+use crate::SubjectToken;
 use crate::state::State;
 use crate::state::preferences::people::links::Identifier;
 use crate::state::registry::NamespaceId;
@@ -36,6 +37,27 @@ impl State {
     /// Returns the partitions in which a token is linked.
     pub fn link_partitions(&self, id: NamespaceId, token: Token) -> Vec<NamespaceId> {
         self.ordered_partitions(id, self.records.linked_in(token))
+    }
+
+    /// Returns whether a namespace or one of its lists has linked or attached a token.
+    pub fn has_links_in(&self, id: NamespaceId, token: Token) -> bool {
+        let tied =
+            self.records.ties_of(token).into_iter().filter(|(_, tied)| !tied.ties.is_empty());
+        let keys =
+            tied.map(|(key, _)| key).chain(self.records.attachments(token).map(|(key, _)| key));
+        let mut partitions = keys.map(|key| key.namespace()).chain(self.records.linked_in(token));
+        partitions.any(|partition| self.namespaces.owner(partition) == id)
+    }
+
+    /// Returns whether a token, or its counterpart in the parent, has any record or link.
+    pub fn is_stored(&self, subject: &SubjectToken) -> bool {
+        subject
+            .parts()
+            .any(|token| self.records.of_token(token).next().is_some() || self.is_linked(token))
+    }
+
+    pub(crate) fn is_linked(&self, token: Token) -> bool {
+        self.records.linked_in(token).next().is_some() || !self.records.ties_of(token).is_empty()
     }
 
     /// Selects the namespace's partitions and sorts them, starting with the namespace itself. The

@@ -79,9 +79,10 @@ impl<V: Clone> CompactMap<V> {
     /// Returns a token's entries in all partitions, in arbitrary order. The cost depends only on
     /// the number of those entries.
     pub fn of_token(&self, token: Token) -> impl Iterator<Item = (&Key, &V)> {
+        let hash = if self.changes.is_empty() { 0 } else { self.hasher.hash_one(token) };
         let changed = self
             .changes
-            .iter_hash(self.hasher.hash_one(token))
+            .iter_hash(hash)
             .filter(move |(key, _)| key.token() == token)
             .filter_map(|(key, value)| Some((key, value.as_ref()?)));
         let sorted = self.sorted.iter().flat_map(move |all| all.of_token(token));

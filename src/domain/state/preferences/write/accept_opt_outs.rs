@@ -6,7 +6,6 @@
 use super::change::SubjectChange;
 use crate::state::State;
 use crate::state::apply::Apply;
-use crate::state::preferences::store::record::Key;
 use crate::{
     command::{Body, PreferenceWrite, SetPreference},
     feature::Feature,
@@ -25,14 +24,6 @@ impl State {
         };
         opts_out && self.supports(Feature::AcceptedOptOuts)
     }
-
-    /// Returns whether the change's opt-outs are all in effect for the identifiers that it names.
-    pub fn all_named_opted_out(&self, change: &SubjectChange<'_>) -> bool {
-        change.tokens.iter().all(|subject| {
-            let records = self.records.get(&Key::new(change.namespace_id, subject.token));
-            change.denied.iter().all(|purpose| records.is_opted_out(&self.registry, *purpose))
-        })
-    }
 }
 
 impl Apply<'_> {
@@ -43,17 +34,10 @@ impl Apply<'_> {
             return Ok(cached);
         };
         let change = self.opt_outs_of(set)?;
-        if !self.state.supports(Feature::Inheritance) {
-            return self.legacy_retry(change, cached);
+        if !self.state.supports(Feature::LatestWish) {
+            return self.retry_with_copies(change, cached);
         }
-        let is_in_effect = change.denied.is_empty()
-            || self.state.all_linked_opted_out(&change) && self.state.all_named_opted_out(&change);
-        if !is_in_effect {
-            return self.apply_change(change).map(CommandOutcome::Preference);
-        }
-        self.state.track_repeat(&change, change.tokens);
-        self.inherit(&change.subject(), self.events.len(), None)?;
-        Ok(cached)
+        self.retry_opt_outs(change, set, cached)
     }
 
     /// Applies only the opt-outs of a request that was otherwise rejected.
@@ -81,7 +65,7 @@ impl Apply<'_> {
         let requested = set.denied.iter();
         let valid =
             requested.filter_map(|name| self.state.registry.resolve_for_preference(name).ok());
-        Ok(SubjectChange {
+        let mut change = SubjectChange {
             event_id: self.command.event_id,
             namespace: &set.namespace,
             namespace_id: self.state.namespaces.id(&set.namespace)?,
@@ -91,13 +75,16 @@ impl Apply<'_> {
             signal: set.signal,
             channel: set.channel,
             expressed_at: set.expressed_at,
+            is_backdated: false,
             evidence: None,
             service: &set.service,
             region: set.region,
             valid_for_days: 0,
             consent_text: "",
             children: &set.children,
-        })
+        };
+        self.date_opt_outs(&mut change, set);
+        Ok(change)
     }
 }
 

@@ -27,6 +27,7 @@ use crate::{
 };
 
 /// A preference change for one subject, with namespace and purpose names resolved to IDs.
+#[derive(Clone)]
 pub struct SubjectChange<'a> {
     pub event_id: EventId,
     pub namespace: &'a Namespace,
@@ -39,6 +40,8 @@ pub struct SubjectChange<'a> {
     pub channel: Option<Channel>,
     /// The time at which the person expressed the preference, if the request specifies it.
     pub expressed_at: Option<Millis>,
+    /// Whether the opt-outs count from `expressed_at`, as opt-ins do.
+    pub is_backdated: bool,
     pub evidence: Option<&'a SealedEvidence>,
     pub service: &'a ServiceName,
     pub region: Option<Region>,
@@ -113,30 +116,6 @@ impl Statement {
 }
 
 impl Apply<'_> {
-    /// Records a change and propagates it to the person's other identifiers. If the change is
-    /// redundant, returns the existing event instead of creating one.
-    pub fn apply_change(&mut self, mut change: SubjectChange<'_>) -> Result<Recorded, Rejection> {
-        if !self.state.supports(Feature::Inheritance) {
-            return self.legacy_apply_change(change);
-        }
-        self.state.drop_unusable_details(&mut change);
-        let join = self.state.find_join(change.namespace_id, change.tokens);
-        let links = !change.awaits_confirmation();
-        let graph = self.prepare_write(&change.subject(), links)?;
-        let first = self.events.len();
-        let mut recorded = match self.state.find_redundant(&change) {
-            Some(existing) => self.repeat_change(&change, change.tokens, &existing),
-            None => self.record_change(&mut change)?,
-        };
-        if links {
-            self.record_links(&change.subject())?;
-            self.opt_out_local_numbers(&change, recorded.event_id)?;
-        }
-        self.inherit(&change.subject(), first, graph)?;
-        recorded.joined_accounts = self.report_join(change.namespace, join);
-        Ok(recorded)
-    }
-
     /// Updates the repeat time of `subjects`, and returns the existing event.
     pub fn repeat_change(
         &mut self,
@@ -198,6 +177,7 @@ impl Apply<'_> {
             evidence_sha256: change.evidence.map(SealedEvidence::sha256),
             service: change.service.clone(),
             expressed_at: change.expressed_at,
+            is_backdated: change.is_backdated,
             region: change.region,
             valid_until: change.valid_until(state.log_time),
             consent_text: change.consent_text.to_owned(),
@@ -269,7 +249,12 @@ impl State {
                 let own = existing.filter(|record| record.opts_out()).map(Statement::stated_at);
                 let in_family =
                     || self.first_signal_in_family(change.namespace_id, subject, *purpose);
-                since = since.max(own.or_else(in_family)?);
+                // The first signal also denies the purposes that were added since.
+                let earlier = || {
+                    let first = self.records_of(change, subject).first_signal();
+                    self.supports(Feature::LatestWish).then_some(first?.stated_at())
+                };
+                since = since.max(own.or_else(in_family).or_else(earlier)?);
             }
         }
         Some(since)

@@ -23,7 +23,11 @@ impl State {
                 let new = limits::MAX_SIGNAL_PURPOSES;
                 self.fans_out(&signal.namespace, &signal.tokens, new, &signal.children)
             }
-            Body::ResetTime(_) => true,
+            Body::ResetTime(_) | Body::RaiseFeatureLevel(_) => true,
+            Body::Approve(approve) => self
+                .pending
+                .get(&approve.change_id)
+                .is_some_and(|pending| pending.change.parent().is_some()),
             Body::LinkIdentifiers(link) => {
                 self.fans_out(&link.namespace, &link.tokens, 0, &link.children)
             }

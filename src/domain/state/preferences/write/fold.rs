@@ -3,10 +3,12 @@
 
 use smallvec::SmallVec;
 
+use crate::Token;
 use crate::state::State;
 use crate::state::preferences::store::record::{
     Companions, Key, Selector, Statement, StatementKind,
 };
+use crate::state::preferences::store::record::{Layer, Record};
 use crate::state::preferences::store::records::{Records, SubjectRecords};
 use crate::state::registry::NamespaceId;
 use crate::{
@@ -26,9 +28,14 @@ impl State {
         let tokens = event.tokens.iter().map(|token| &token.subject);
         let partition = self.namespaces.partition_of(event)?;
         let owner = self.namespaces.owner(partition);
-        let named = self.named_by_opt_in(owner, event);
-        self.records.fold(&self.registry, (owner, partition), event, tokens, named.as_deref())?;
-        if let Some(named) = &named
+        let naming = self.naming(owner, event);
+        if naming.with_person.is_some() {
+            let is_own = |partition| self.namespaces.owner(partition) == owner;
+            self.records.end_notices(&self.registry, event, &is_own);
+        }
+        self.records.fold(&self.registry, (owner, partition), event, tokens, &naming)?;
+        if let Some(named) = &naming.opt_in
+            && naming.with_person.is_none()
             && SubjectToken::identifiers(named).count() == 1
             && self.looks_shared(owner, named)
         {
@@ -50,14 +57,44 @@ impl State {
         }
         if is_statement(event) {
             // Identifiers that appear in the same request belong to the same person, so link them.
+            let tokens = || event.tokens.iter().map(|one| one.subject.clone()).collect::<Vec<_>>();
             if event.tokens.len() > 1 {
-                let tokens: Vec<_> = event.tokens.iter().map(|one| one.subject.clone()).collect();
-                self.link(partition, &tokens);
-                self.fold_link_import(event, partition, &tokens);
+                self.link_named(partition, &tokens(), event);
+            }
+            if event.opted_in_at().is_some() && self.supports(Feature::LatestWish) {
+                self.fold_authors(owner, event, &tokens())?;
             }
             self.fold_region(event)?;
         }
         Ok(())
+    }
+
+    pub fn naming(&self, id: NamespaceId, event: &Event) -> Naming {
+        let with_person = self.supports(Feature::LatestWish).then(|| {
+            if event.tokens.len() < 2 || event.derivation.is_some() {
+                return SmallVec::new();
+            }
+            let tokens: Vec<_> = event.tokens.iter().map(|token| token.subject.clone()).collect();
+            self.named_with_person(id, &tokens)
+        });
+        Naming { opt_in: self.named_by_opt_in(id, event), with_person }
+    }
+
+    /// Returns the tokens beside which a write names a personal identifier.
+    pub fn named_with_person(
+        &self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> SmallVec<Token, 4> {
+        let is_personal = |one: &&[SubjectToken]| {
+            self.main_type(id, one.iter()).is_some_and(|name| self.is_personal(id, name))
+                && self.mark(id, one) != Mark::Placeholder
+        };
+        let all = SubjectToken::identifiers(tokens);
+        let persons: SmallVec<_, 2> =
+            all.clone().filter(is_personal).map(|one| one[0].token).collect();
+        let others = all.filter(|one| persons.iter().any(|person| *person != one[0].token));
+        others.flatten().map(|one| one.token).collect()
     }
 
     /// Returns the tokens from which the companions of an event's opt-ins follow, if it has any.
@@ -76,7 +113,7 @@ impl State {
         for update in Update::all(&self.registry, event)? {
             for named in &event.tokens {
                 let key = Key::new(id, named.subject.token);
-                let record = update.record(None, update.stated_at);
+                let record = update.as_stated();
                 if !self.records.get(&key).iter().any(|stored| *stored == record) {
                     self.records.put(key, record.with_kind(StatementKind::Pending));
                 }
@@ -91,16 +128,101 @@ pub fn is_statement(event: &Event) -> bool {
     event.follows.is_none() && event.signal != Signal::Unconfirmed
 }
 
+/// What an event's tokens tell about the author of its statements.
+pub struct Naming {
+    /// The result of [`State::named_by_opt_in`].
+    opt_in: Option<Vec<SubjectToken>>,
+    /// The result of [`State::named_with_person`], or `None` below feature level 20.
+    with_person: Option<SmallVec<Token, 4>>,
+}
+
 impl Records {
+    /// Ends the notices that a new one replaces, including the copies that lists have from before
+    /// feature level 20. `is_own` selects the namespace's partitions.
+    pub fn end_notices(
+        &mut self,
+        registry: &Registry,
+        event: &Event,
+        is_own: &dyn Fn(NamespaceId) -> bool,
+    ) {
+        if !matches!(event.derivation, Some(Derivation::Inherited | Derivation::Lifted)) {
+            return;
+        }
+        let is_replaced = |one: &Statement| {
+            one.is_notice()
+                && event.purposes.iter().any(|name| registry.id(name) == Some(one.purpose()))
+        };
+        let mut ended = Vec::new();
+        for token in event.tokens.iter().map(|one| one.subject.token) {
+            for (partition, records) in self.of_token(token).filter(|(id, _)| is_own(*id)) {
+                let notices = records.all().filter_map(|record| match record {
+                    Record::Statement(one) => Some(one),
+                    Record::Tombstone(one) => one.lifted(),
+                    Record::Pending(_) | Record::Pointer(_) | Record::Mark(_) => None,
+                });
+                ended.extend(
+                    notices
+                        .filter(|one| is_replaced(one))
+                        .map(|one| (Key::new(partition, token), *one)),
+                );
+            }
+        }
+        for (key, notice) in ended {
+            self.put(key, notice.with_kind(notice.kind().released()));
+        }
+    }
+
+    /// Stores an opt-out by its date. It stays anonymous once any opt-out of its purpose was.
+    fn put_opt_out(
+        &mut self,
+        registry: &Registry,
+        key: Key,
+        mut new: Statement,
+        is_anonymous: bool,
+    ) {
+        let own = self.get(&key);
+        let earlier = own.opt_outs(new.purpose(), new.is_signal());
+        let earlier = earlier.filter(|old| old.layer() <= Layer::Separate && !old.is_notice());
+        let earlier = Statement::newest(earlier);
+        let is_anonymous = is_anonymous || earlier.is_some_and(|old| old.is_anonymous());
+        let companions = if is_anonymous { Companions::NONE } else { Companions::ALL };
+        new.set_companions(companions);
+        if new.kind() != StatementKind::OptOut {
+            return self.put(key, new);
+        }
+        let stated = own.selected(new.selector());
+        let opt_in = stated.filter(|one| one.opts_in() && one.stated_at() > new.stated_at());
+        match earlier {
+            Some(mut newer) if newer.stated_at() > new.stated_at() => {
+                if is_anonymous {
+                    newer.set_companions(companions);
+                    self.put(key, newer);
+                }
+                self.put(key, new.with_kind(StatementKind::Outranked).with_repeat(Millis(0)));
+            }
+            _ => {
+                if let Some(old) = earlier.filter(|old| {
+                    old.layer() == Layer::Separate && old.repeated_at() > new.stated_at()
+                }) {
+                    new = new.with_repeat(old.repeated_at());
+                }
+                match opt_in {
+                    Some(_) => self.put(key, new.with_kind(StatementKind::Separate)),
+                    None => self.put_statement(registry, key, new),
+                }
+            }
+        }
+    }
+
     /// Updates the records of `tokens` from a preference event. `partition` is the namespace
-    /// `owner` or one of its lists. `named` is the result of [`State::named_by_opt_in`].
+    /// `owner` or one of its lists.
     pub fn fold<'a>(
         &mut self,
         registry: &Registry,
         (owner, partition): (NamespaceId, NamespaceId),
         event: &Event,
         tokens: impl Iterator<Item = &'a SubjectToken>,
-        named: Option<&[SubjectToken]>,
+        naming: &Naming,
     ) -> Result<(), Rejection> {
         let updates = Update::all(registry, event)?;
         for subject in tokens {
@@ -108,13 +230,19 @@ impl Records {
             for update in &updates {
                 let own = self.get(&key);
                 if let Some(derivation) = event.derivation {
-                    self.put(key, update.derived_record(own, derivation));
+                    let mut record = update.derived_record(own, derivation);
+                    let is_kept = matches!(derivation, Derivation::Kept | Derivation::KeptPart);
+                    // A shared number must not pass on what it has kept from one of its users.
+                    if is_kept && naming.with_person.is_some() && !event.from_parent {
+                        record.set_companions(Companions::ALL);
+                    }
+                    self.put(key, record);
                 } else if update.applies(registry, own) {
                     let replaced = update.replaced(own);
                     let mut record = update.record(replaced, update.time(replaced));
                     let stated = || self.get(&Key::new(owner, subject.token));
                     update.attribute_to_imports(&mut record, own, stated);
-                    if let Some(named) = named
+                    if let Some(named) = &naming.opt_in
                         && record.opts_in()
                     {
                         // A backdated opt-in leaves the date of a newer one, and so its companions.
@@ -125,7 +253,22 @@ impl Records {
                             _ => Companions::beside(named, subject),
                         });
                     }
-                    self.put_statement(registry, key, record);
+                    match &naming.with_person {
+                        Some(named)
+                            if matches!(
+                                record.kind(),
+                                StatementKind::OptOut | StatementKind::SignalOptOut
+                            ) =>
+                        {
+                            self.put_opt_out(
+                                registry,
+                                key,
+                                record,
+                                !named.contains(&subject.token),
+                            );
+                        }
+                        Some(_) | None => self.put_statement(registry, key, record),
+                    }
                 }
             }
         }
@@ -179,6 +322,11 @@ impl<'a> Update<'a> {
         updates.collect()
     }
 
+    /// Returns the statement that the event makes, whatever was stored before.
+    pub fn as_stated(&self) -> Statement {
+        self.record(None, self.stated_at)
+    }
+
     /// Returns the list of an imported row. Returns `None` if the event removes an opt-out or
     /// copies one from a linked identifier.
     fn source_list(&self) -> Option<&ListRef> {
@@ -221,6 +369,7 @@ impl<'a> Update<'a> {
         }
         let kind = match (derivation, event.kind, is_signal) {
             _ if event.is_bounce() => self.kind,
+            (Derivation::Lifted, ..) => StatementKind::Lifted,
             (Derivation::InheritedPart, EventKind::Released, _) => StatementKind::ReleasedPart,
             (Derivation::InheritedPart, ..) => StatementKind::InheritedPart,
             (Derivation::KeptPart, ..) => StatementKind::KeptPart,

@@ -1,9 +1,11 @@
-//! Preference changes. A write runs through `request`, `redundancy`, `change` and `fold`.
+//! Preference changes. A write runs through `request`, `latest`, `change` and `fold`.
 
 pub mod accept_opt_outs;
+mod authors;
 pub mod change;
 pub mod fan_out;
 pub mod fold;
+mod latest;
 pub mod redundancy;
 pub mod repeats;
 pub mod request;

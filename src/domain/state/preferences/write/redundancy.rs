@@ -3,6 +3,7 @@
 
 use super::change::SubjectChange;
 use crate::state::State;
+use crate::state::preferences::store::record::Layer;
 use crate::state::preferences::store::record::{Key, Selector, Statement, StatementKind};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::{
@@ -14,6 +15,20 @@ use crate::{
 };
 
 impl State {
+    /// Returns whether a change has an expiry, a consent text, a channel or a new region, which need
+    /// an event even if the preference stays the same.
+    pub(crate) fn has_new_details(&self, change: &SubjectChange<'_>) -> bool {
+        let region_unchanged = |subject: &SubjectToken| {
+            let key = Key::new(change.namespace_id, subject.token);
+            change.region.is_none() || self.records.region(&key) == change.region
+        };
+        let has_new_details = change.valid_for_days > 0
+            || !change.consent_text.is_empty()
+            || change.channel.is_some()
+            || !change.tokens.iter().all(region_unchanged);
+        change.is_direct_statement() && has_new_details
+    }
+
     /// Returns the newest existing record if the change is obsolete. A change is obsolete if it
     /// contains only opt-ins, and each of them has already been superseded by a newer opt-in.
     pub(crate) fn superseding_consent(&self, change: &SubjectChange<'_>) -> Option<Statement> {
@@ -57,6 +72,9 @@ impl State {
             return false;
         }
         let token = std::slice::from_ref(subject);
+        if self.supports(Feature::LatestWish) {
+            return self.is_denied(&self.web(change.namespace_id, token), purpose);
+        }
         let merged = self.merge_records(change.namespace_id, token);
         let view = self.identifier_view(change.namespace_id, token, &merged, self.log_time);
         self.denial_at(view, purpose, &|_| true).is_some()
@@ -85,11 +103,7 @@ impl<'a> SubjectRecords<'a> {
         registry: &Registry,
         purpose: PurposeId,
     ) -> impl Iterator<Item = &'a Statement> {
-        let covers = move |id: PurposeId| id == purpose || registry.is_descendant(id, purpose);
-        self.iter().filter(move |own| {
-            let mut others = registry.also_denied_by(own.purpose()).iter();
-            own.opts_in() && (covers(own.purpose()) || others.any(|other| covers(*other)))
-        })
+        self.iter().filter(move |own| own.opts_in() && registry.answers(own.purpose(), purpose))
     }
 
     /// Returns whether an imported row adds anything to its list. If the person is already on the
@@ -117,6 +131,17 @@ impl<'a> SubjectRecords<'a> {
         })
     }
 
+    /// Returns the subject's latest own statement about a purpose or one of its ancestors.
+    pub(crate) fn earlier_choice(
+        self,
+        registry: &Registry,
+        purpose: PurposeId,
+    ) -> Option<&'a Statement> {
+        let own = self.iter().filter(|one| !matches!(one.layer(), Layer::Inherited | Layer::Kept));
+        own.filter(|one| registry.covers(one.purpose(), purpose))
+            .max_by_key(|one| (one.recency(), one.selector()))
+    }
+
     /// Returns whether a record of the given kind should be written for a purpose. Returns `false`
     /// in these cases:
     ///
@@ -133,7 +158,7 @@ impl<'a> SubjectRecords<'a> {
     ) -> bool {
         match (kind, import_time) {
             (StatementKind::SignalOptOut, _) => !self.opted_in_after_signal(registry, purpose),
-            (StatementKind::Unconfirmed, _) => self.deciding_record(registry, purpose).is_none(),
+            (StatementKind::Unconfirmed, _) => self.earlier_choice(registry, purpose).is_none(),
             // An imported row always replaces a propagated opt-out or an unconfirmed opt-in,
             // regardless of the row's date, because the person did not state either of those
             // preferences for this identifier.

@@ -68,7 +68,7 @@ impl Apply<'_> {
         // caller has seen the subject's latest event.
         let requested_at = (!opt_in.is_empty() && set.if_last_revision.is_none())
             .then(|| set.request_id.timestamp());
-        self.apply_change(SubjectChange {
+        let mut change = SubjectChange {
             event_id: self.command.event_id,
             namespace: &set.namespace,
             namespace_id,
@@ -78,14 +78,16 @@ impl Apply<'_> {
             signal: set.signal,
             channel: set.channel,
             expressed_at: set.expressed_at.or(requested_at).into_iter().chain(latest).min(),
+            is_backdated: false,
             evidence: set.evidence.as_ref(),
             service: &set.service,
             region: set.region,
             valid_for_days: set.valid_for_days,
             consent_text: &set.consent_text,
             children: &set.children,
-        })
-        .map(CommandOutcome::Preference)
+        };
+        self.date_opt_outs(&mut change, set);
+        self.apply_change(change).map(CommandOutcome::Preference)
     }
 
     pub fn report_signal(&mut self, report: &ReportSignal) -> Reply {
@@ -105,6 +107,7 @@ impl Apply<'_> {
             signal: report.signal,
             channel: None,
             expressed_at: None,
+            is_backdated: false,
             evidence: None,
             service: &report.service,
             region: None,

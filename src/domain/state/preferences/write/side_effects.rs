@@ -3,6 +3,7 @@
 
 use refrain_proto::v1::ImportRowResult;
 
+use crate::Feature;
 use crate::state::State;
 use crate::state::preferences::lists::rows::ListRow;
 use crate::state::preferences::store::record::{Key, Statement};
@@ -28,7 +29,17 @@ impl State {
             .filter_map(|(name, tokens)| Some((self.child(owner, name)?, &tokens[..])));
         for (namespace, tokens) in std::iter::once((owner, row.tokens)).chain(children) {
             let mut linked = Vec::new();
-            if !row.is_bounce && self.may_have_links(namespace, tokens) {
+            if !row.is_bounce
+                && self.may_have_links(namespace, tokens)
+                && self.supports(Feature::LatestWish)
+            {
+                let web = self.web(namespace, tokens);
+                let persons =
+                    web.named.iter().flat_map(|id| web.person(*id, |one| web.is_exclusive(one)));
+                let consenting = persons
+                    .filter(|id| web.people[*id].choices.iter().any(|one| one.record.opts_in()));
+                linked.extend(consenting.flat_map(|id| web.tokens(self, id)));
+            } else if !row.is_bounce && self.may_have_links(namespace, tokens) {
                 let members = self
                     .persons(namespace, tokens)
                     .into_iter()
@@ -87,6 +98,12 @@ impl State {
 
     fn is_in_effect(&self, consent: &Consent) -> bool {
         let tokens = std::slice::from_ref(&consent.subject);
+        if self.supports(Feature::LatestWish) {
+            let web = self.web(consent.namespace, tokens);
+            let check = web.check(self, &web.named, self.log_time);
+            return check.consent(web.named[0], consent.purpose, false).is_some()
+                && check.direct_denials(consent.purpose).is_empty();
+        }
         let merged = self.merge_records(consent.namespace, tokens);
         let view = self.identifier_view(consent.namespace, tokens, &merged, self.log_time);
         let mut is_denied = false;

@@ -3,12 +3,9 @@
 //! A request can be delayed for any length of time. It must not revoke an opt-out that was made in
 //! the meantime, because the sender could not have known about that opt-out.
 
-use std::iter;
-
 use super::change::SubjectChange;
+use crate::decision::{Author, Choice, ChoiceKind, Denial};
 use crate::state::State;
-use crate::state::preferences::legacy::copies::merge::RecordView;
-use crate::state::preferences::store::{record::Statement, records::SubjectRecords};
 use crate::{
     change::OverrideTerms,
     command::{SetPreference, Signal},
@@ -22,12 +19,12 @@ use crate::{
 
 /// The part of a subject's history that the sender of a request could have seen.
 #[derive(Clone, Copy)]
-struct SeenHistory {
+pub(crate) struct SeenHistory {
     /// The sender is assumed to have seen every preference that was stated before this time.
-    before: Millis,
+    pub(crate) before: Millis,
     /// Whether the sender has also seen all of the subject's events, regardless of their
     /// timestamps.
-    all_events: bool,
+    pub(crate) all_events: bool,
 }
 
 impl State {
@@ -64,20 +61,29 @@ impl State {
         let needs_expressed_at =
             self.supports(Feature::StatedTimes) && expressed_at.is_none() && undated;
         let namespace = self.namespaces.id(&set.namespace)?;
-        for subject in &set.tokens {
-            let token = std::slice::from_ref(subject);
-            let merged = self.merge_records(namespace, token);
-            let view = self.identifier_view(namespace, token, &merged, self.log_time);
-            // An opt-in also revokes opt-outs that deny the purpose through `also_denied_by`.
-            let others = |id: &PurposeId| self.registry.also_denied_by(*id).to_vec();
-            let revoked = opt_in.iter().flat_map(|id| iter::once(*id).chain(others(id)));
-            for purpose in revoked {
-                self.check_seen(view, purpose, seen)?;
-                let mut has_opt_out = false;
-                view.for_each_denying_record(&self.registry, purpose, |record| {
-                    has_opt_out |= record.opts_out();
-                });
-                if has_opt_out && needs_expressed_at {
+        if opt_in.is_empty() {
+            return Ok(());
+        }
+        if !self.supports(Feature::LatestWish) {
+            return self.legacy_check_opt_in(namespace, set, opt_in, seen, needs_expressed_at);
+        }
+        let web = self.web(namespace, &set.tokens);
+        let names_person = web.named.iter().any(|id| web.people[*id].is_personal());
+        for named in web.named.chunks(1) {
+            let check = web.check(self, named, self.log_time);
+            let denials = opt_in.iter().flat_map(|purpose| check.direct_denials(*purpose));
+            for Denial { choice, holder, denied, .. } in
+                denials.filter(|one| !one.is_inferred && one.choice.kind != ChoiceKind::OptIn)
+            {
+                // Somebody else's opt-out on a shared number does not make this person's opt-in stale.
+                let is_own = web.people[denied].is_personal()
+                    || choice.kind != ChoiceKind::OptOut
+                    || holder == denied && (choice.author == Author::Anonymous || !names_person)
+                    || !names_person && web.people.users(denied).len() == 1;
+                if is_own && self.is_unseen(choice, seen) {
+                    return Err(Rejection::OptedOutSince);
+                }
+                if needs_expressed_at && (is_own || holder == denied) {
                     return Err(Rejection::ExpressedAtRequired);
                 }
             }
@@ -98,48 +104,26 @@ impl State {
         let seen = SeenHistory { before: requested_at, all_events: false };
         let namespace = self.namespaces.id(&terms.namespace)?;
         let token = std::slice::from_ref(subject);
-        let merged = self.merge_records(namespace, token);
-        let view = self.identifier_view(namespace, token, &merged, self.log_time);
-        let listed = if self.supports(Feature::Inheritance) {
-            view.listed
-        } else {
-            SubjectRecords::default()
-        };
+        if !self.supports(Feature::LatestWish) {
+            return self.legacy_check_override(namespace, token, terms, seen);
+        }
+        let web = self.web(namespace, token);
         for name in &terms.purposes {
-            let covered = self.purpose_id(name)?;
-            let recorded = view.own.iter().chain(view.inherited.iter()).chain(listed.iter());
-            let descendants = recorded
-                .map(Statement::purpose)
-                .filter(|purpose| self.registry.is_descendant(*purpose, covered));
-            for purpose in iter::once(covered).chain(descendants) {
-                self.check_seen(view, purpose, seen)?;
+            let denials =
+                web.check(self, &web.named, self.log_time).denials(self.purpose_id(name)?);
+            let mut opt_outs = denials.iter().filter(|one| one.choice.kind != ChoiceKind::OptIn);
+            if opt_outs.any(|one| self.is_unseen(one.choice, seen)) {
+                return Err(Rejection::OptedOutSince);
             }
         }
         Ok(())
     }
 
-    /// Fails if `purpose` is denied by an opt-out that the request's sender could not have known
-    /// about. `seen` describes the part of the subject's history that the sender could have seen.
-    fn check_seen(
-        &self,
-        view: RecordView<'_>,
-        purpose: PurposeId,
-        seen: SeenHistory,
-    ) -> Result<(), Rejection> {
-        if !self.supports(Feature::StaleOptInCheck) {
-            return Ok(());
-        }
-        let mut unseen = false;
-        view.for_each_denying_record(&self.registry, purpose, |record| {
-            // Only opt-outs can make a request stale. Skip expired and outdated opt-ins.
-            if !record.opts_out() {
-                return;
-            }
-            let repeated_at = record.repeated_at().max(self.repeats_tracked_since);
-            unseen |= repeated_at >= seen.before;
-            unseen |= !seen.all_events && record.stated_at() >= seen.before;
-        });
-        if unseen { Err(Rejection::OptedOutSince) } else { Ok(()) }
+    /// Returns whether the sender of a request could not have known about an opt-out.
+    fn is_unseen(&self, opt_out: &Choice, seen: SeenHistory) -> bool {
+        let is_repeat = opt_out.at > opt_out.record.stated_at();
+        self.repeats_tracked_since >= seen.before
+            || opt_out.at >= seen.before && (is_repeat || !seen.all_events)
     }
 
     /// If a change repeats existing opt-outs of `subjects`, updates the time of their last repeat.
@@ -152,7 +136,8 @@ impl State {
     /// clock were behind, its opt-ins could look stale.
     pub fn track_repeat(&mut self, change: &SubjectChange<'_>, subjects: &[SubjectToken]) {
         let stated_at = change.import_time().unwrap_or(self.log_time).min(self.log_time);
-        let is_stated = change.is_direct_statement() || change.import_time().is_some();
+        let is_stated =
+            change.is_direct_statement() && !change.is_backdated || change.import_time().is_some();
         if !self.supports(Feature::StaleOptInCheck) || !is_stated || change.namespace.is_probe() {
             return;
         }

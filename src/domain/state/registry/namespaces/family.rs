@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use super::{NamespaceId, Namespaces, SettingsEffect};
+use crate::Namespace;
+use crate::state::preferences::Cause;
 use crate::state::preferences::Subject;
 use crate::state::{JournalScan, State, apply::Apply};
 use crate::{
@@ -59,7 +61,10 @@ impl State {
     ) -> Result<(), Rejection> {
         let has_children = |state: &Self, id| state.namespaces.children(id).next().is_some();
         let id = self.namespaces.id(&settings.namespace)?;
-        if has_children(self, id) && !self.covers_all(&self.family_purposes(id), listed) {
+        if !self.supports(Feature::LatestWish)
+            && has_children(self, id)
+            && !self.covers_all(&self.family_purposes(id), listed)
+        {
             self.family_backfill = JournalScan { scanned_to: 0, scan_until: self.revision };
         }
         if let Some(Parent(Some(parent))) = &settings.parent
@@ -74,16 +79,56 @@ impl State {
         Ok(())
     }
 
-    /// Returns the progress of the scan for the opt-outs that predate a family's purposes.
+    /// Starts the scan that rewrites the notices, after a change that can affect anyone's decisions.
+    pub(crate) fn restart_notice_scan(&mut self) {
+        if self.supports(Feature::LatestWish) && self.records.len() > 0 {
+            self.family_backfill = JournalScan { scanned_to: 0, scan_until: self.revision };
+        }
+    }
+
+    /// Applies a change to a namespace's settings, and restarts the scan if the rules read them.
+    pub(super) fn change_settings(
+        &mut self,
+        name: &Namespace,
+        change: impl FnOnce(&mut Self) -> Result<(), Rejection>,
+    ) -> Result<(), Rejection> {
+        let relevant = |state: &Self| {
+            let mut settings = state.namespace_settings(name)?;
+            (settings.ask_again_after_days, settings.types.declared) = (None, None);
+            let family = state.family(state.namespaces.id(name)?).into_iter();
+            let mut partitions = family.flat_map(|id| state.namespaces.partitions(id));
+            Ok::<_, Rejection>((settings, partitions.any(|id| state.records.is_occupied(id))))
+        };
+        let (before, was_used) = relevant(self)?;
+        change(self)?;
+        let (after, is_used) = relevant(self)?;
+        if before != after && (was_used || is_used) {
+            self.restart_notice_scan();
+            // Under the rules of level 19, the change can leave copies without a source.
+            self.converted_shards = 0;
+        }
+        Ok(())
+    }
+
+    /// Returns the progress of the scan for the opt-outs that a change of settings has affected.
     pub fn family_backfill(&self) -> JournalScan {
         self.family_backfill
     }
 
-    /// Returns whether an event may have left an opt-out in a child that applies in its family.
+    /// Returns whether the scan must visit an event's tokens. Below feature level 20, it looks only
+    /// for the opt-outs in a child that apply in its family.
     pub fn spreads_in_family(&self, event: &Event) -> bool {
         let Some(Ok(id)) = event.namespace.as_ref().map(|name| self.namespaces.id(name)) else {
             return false;
         };
+        if self.supports(Feature::LatestWish) {
+            let kinds = [EventKind::OptOut, EventKind::Preferences, EventKind::Repeated];
+            return !event.tokens.is_empty()
+                && !event.is_erasure()
+                && !event.is_bounce()
+                && (kinds.contains(&event.kind)
+                    || event.derivation == Some(crate::Derivation::Lifted));
+        }
         let listed = self.family_purposes(id);
         let overlaps =
             |own: PurposeId| listed.iter().any(|other| self.narrower(own, *other).is_some());
@@ -101,10 +146,19 @@ impl Apply<'_> {
             for (namespace, persons) in &batch.persons {
                 let id = self.state.namespaces.id(namespace)?;
                 for tokens in persons {
-                    self.inherit(&Subject::new(id, tokens), self.events.len(), None)?;
+                    if self.state.supports(Feature::LatestWish) {
+                        let cause = Cause { event: self.command.event_id, service: None };
+                        self.announce(&vec![(id, tokens.clone())], cause)?;
+                    } else {
+                        self.inherit(&Subject::new(id, tokens), self.events.len(), None)?;
+                    }
                 }
             }
             self.state.family_backfill.scanned_to = batch.to;
+            if self.state.family_backfill.is_done() {
+                // Gates must learn that the notices are complete.
+                Arc::make_mut(&mut self.state.namespaces).version += 1;
+            }
         }
         Ok(self.done())
     }

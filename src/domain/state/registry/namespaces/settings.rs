@@ -198,9 +198,10 @@ impl State {
         };
         let id = self.namespaces.id(name)?;
         let purposes = self.preferable(gpc)?;
-        let namespaces = Arc::make_mut(&mut self.namespaces);
-        namespaces.rows[usize::from(id.0)].gpc = Some(purposes);
-        Ok(())
+        self.change_settings(name, |state| {
+            Arc::make_mut(&mut state.namespaces).rows[usize::from(id.0)].gpc = Some(purposes);
+            Ok(())
+        })
     }
 
     /// Applies an event that changes a namespace's settings. Settings that the event omits keep
@@ -209,8 +210,10 @@ impl State {
     pub fn fold_configured(&mut self, settings: &NamespaceSettings) -> Result<(), Rejection> {
         let gpc = self.preferable(&settings.gpc_purposes)?;
         let family = self.preferable(settings.family_purposes.names())?;
-        self.prepare_family(settings, &family)?;
-        self.configure(settings, gpc, family)
+        self.change_settings(&settings.namespace, |state| {
+            state.prepare_family(settings, &family)?;
+            state.configure(settings, gpc, family)
+        })
     }
 
     fn configure(
@@ -332,6 +335,21 @@ impl Apply<'_> {
             }
         };
         self.record_and_reply(event)
+    }
+
+    /// Applies settings that can allow more. Nobody loses an opt-out because a child leaves.
+    pub fn apply_approved_settings(&mut self, settings: &NamespaceSettings, event: Event) -> Reply {
+        let before = self.state.clone_for_reads();
+        let reply = self.record_and_reply(Some(event))?;
+        let id = before.namespaces.id(&settings.namespace)?;
+        let parent = before.namespaces.parent(id);
+        if before.supports(Feature::LatestWish)
+            && parent.is_some()
+            && parent != self.state.namespaces.parent(id)
+        {
+            self.keep_after_departure(&before, id)?;
+        }
+        Ok(reply)
     }
 
     pub fn settings_event(&self, settings: NamespaceSettings) -> Event {

@@ -153,7 +153,14 @@ impl State {
         let person = graph.linked_to(self, None, &graph.named).into_iter();
         let connectors = person.filter(|at| self.connects_both_sides(&graph, *at));
         let tokens = connectors.flat_map(|at| graph.members[at].subjects(self, id));
-        tokens.map(|one| one.without_parent()).take(limits::MAX_LINKED_TOKENS).collect()
+        let mut tokens: Vec<_> = tokens.map(|one| one.without_parent()).collect();
+        for address in self.common_addresses(id, unlink) {
+            if tokens.iter().all(|one| one.token != address.token) {
+                tokens.push(address);
+            }
+        }
+        tokens.truncate(limits::MAX_LINKED_TOKENS);
+        tokens
     }
 
     /// Returns whether a member was named both with the graph's named members and with the others.

@@ -2,19 +2,15 @@
 
 use super::merge::{MergedSubject, RecordView};
 use super::precedence::{Denial, newer};
-use crate::state::State;
-use crate::state::preferences::store::record::{Key, Statement, StatementKind};
-use crate::state::registry::NamespaceId;
+use crate::state::preferences::read::decide::Evaluation;
+use crate::state::preferences::store::record::{Statement, StatementKind};
 use crate::{
     command::Decision,
     ids::{EventId, Millis},
-    purpose::Purpose,
-    region::Region,
-    registry::PurposeId,
     token::SubjectToken,
 };
 
-use crate::state::preferences::read::decide::{DecisionQuery, Reason, Verdict};
+use crate::state::preferences::read::decide::{Reason, Verdict};
 /// The result for one identifier.
 #[derive(Clone, Copy)]
 pub(crate) enum Finding<'a> {
@@ -48,19 +44,6 @@ impl Finding<'_> {
             Self::DefaultAllow => 0,
         }
     }
-}
-
-/// One check of one purpose.
-#[derive(Clone, Copy)]
-pub(crate) struct Evaluation<'a> {
-    pub state: &'a State,
-    pub query: &'a DecisionQuery<'a>,
-    pub namespace: NamespaceId,
-    pub id: PurposeId,
-    pub purpose: &'a Purpose,
-    pub at: Millis,
-    /// Whether any override may apply.
-    pub has_overrides: bool,
 }
 
 impl Evaluation<'_> {
@@ -176,27 +159,6 @@ impl Evaluation<'_> {
         first
     }
 
-    /// Returns the ID of an override that suspends `record` for the purpose `denied`. Overrides
-    /// suspend only opt-outs, not expired or outdated consent.
-    fn override_for(
-        &self,
-        token: &SubjectToken,
-        denied: PurposeId,
-        record: &Statement,
-    ) -> Option<EventId> {
-        if !self.has_overrides || !record.opts_out() {
-            return None;
-        }
-        let state = self.state;
-        let query = self.query;
-        let name = &state.registry.purpose(denied).unwrap_or(self.purpose).name;
-        let found = state.overrides.values().find(|active| {
-            active.suspends(query.namespace, token, name, query.service, self.at)
-                && state.suspends(active, record)
-        });
-        found.map(|active| active.id)
-    }
-
     /// Returns whether an opt-in is valid consent for a purpose.
     ///
     /// An opt-in normally covers all descendant purposes. A descendant that is denied by default
@@ -215,26 +177,6 @@ impl Evaluation<'_> {
                 && between.all(|step| registry.consent_text(step).is_empty())
         };
         opt_in.opts_in() && (!denied_by_default || opt_in.purpose() == id || is_covered())
-    }
-
-    /// Returns whether the purpose is denied by default for this person. The default can vary by
-    /// region. If the region in the check differs from the person's recorded region, the stricter
-    /// default applies.
-    fn denies_by_default(&self, tokens: &[SubjectToken]) -> bool {
-        let purpose = self.purpose;
-        if purpose.regions.is_empty() {
-            return purpose.default_deny;
-        }
-        match (self.query.region, self.recorded_region(tokens)) {
-            (Some(one), Some(other)) => purpose.denies(Some(one)) || purpose.denies(Some(other)),
-            (one, other) => purpose.denies(one.or(other)),
-        }
-    }
-
-    pub fn recorded_region(&self, tokens: &[SubjectToken]) -> Option<Region> {
-        let records = &self.state.records;
-        let mut full_tokens = tokens.iter().filter(|subject| !subject.role.only_denies());
-        full_tokens.find_map(|subject| records.region(&Key::new(self.namespace, subject.token)))
     }
 
     /// Converts the most restrictive finding to a verdict.
@@ -260,54 +202,6 @@ impl Evaluation<'_> {
                 Verdict { holds_until, ..allow(Reason::OptedIn, Some(record)) }
             }
             Finding::DefaultAllow => Verdict { holds_until, ..allow(Reason::DefaultAllow, None) },
-        }
-    }
-
-    fn verdict(&self, decision: Decision, reason: Reason, record: Option<&Statement>) -> Verdict {
-        Verdict {
-            decision,
-            reason,
-            event_id: record.map(Statement::event_id),
-            revision: self.state.revision,
-            evaluated_at: self.at,
-            override_id: None,
-            refused_part: None,
-            holds_until: None,
-        }
-    }
-}
-
-impl State {
-    /// Like [`Self::verdict`], for a subject that is evaluated for several purposes.
-    pub(crate) fn merged_verdict(
-        &self,
-        query: &DecisionQuery<'_>,
-        subject: &MergedSubject<'_>,
-        purpose: (PurposeId, &Purpose),
-        overrides: bool,
-    ) -> Verdict {
-        self.evaluation(query, subject.namespace, purpose, overrides).evaluate(subject)
-    }
-
-    #[inline]
-    pub(crate) fn evaluation<'a>(
-        &'a self,
-        query: &'a DecisionQuery<'a>,
-        namespace: NamespaceId,
-        (id, purpose): (PurposeId, &'a Purpose),
-        overrides: bool,
-    ) -> Evaluation<'a> {
-        // A local clock that is far behind the log time cannot tell whether an override has
-        // expired.
-        let clock_is_current = !self.is_ahead_of(query.at);
-        Evaluation {
-            state: self,
-            query,
-            namespace,
-            id,
-            purpose,
-            at: self.evaluation_time(query.at),
-            has_overrides: overrides && clock_is_current && !self.overrides.is_empty(),
         }
     }
 }

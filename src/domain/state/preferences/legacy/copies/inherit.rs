@@ -5,8 +5,10 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::derived::Derived;
-use super::sources::{Inheritance, Source, newest};
+use super::sources::Inheritance;
+use super::sources::newest;
+use crate::state::preferences::people::derived::Derived;
+use crate::state::preferences::people::derived::Source;
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::people::person::Subject;
 use crate::state::preferences::store::record::{Key, Layer, Statement, StatementKind};
@@ -194,20 +196,6 @@ impl Apply<'_> {
         Ok(())
     }
 
-    /// Journals the pointers that no other event has carried, in groups of one that link nothing.
-    fn record_pointers(
-        &mut self,
-        id: NamespaceId,
-        tokens: &[SubjectToken],
-    ) -> Result<(), Rejection> {
-        let new = tokens.iter().filter(|one| self.state.adds_pointer(id, one));
-        let groups: Vec<_> = new.map(|one| vec![one.clone()]).collect();
-        if !groups.is_empty() {
-            self.record_linked(&self.state.namespace_name(id)?, None, groups)?;
-        }
-        Ok(())
-    }
-
     /// Gives a change's opt-outs to its [local subjects](State::local_subjects).
     pub fn opt_out_local_numbers(
         &mut self,
@@ -227,7 +215,10 @@ impl Apply<'_> {
                         kind,
                         event,
                         0,
-                        change.import_time().unwrap_or(state.log_time),
+                        change
+                            .import_time()
+                            .or(change.expressed_at.filter(|_| change.is_backdated))
+                            .unwrap_or(state.log_time),
                     );
                     let source = Source {
                         from_parent: true,

@@ -4,6 +4,7 @@
 use super::merge::{MergedRecords, MergedSubject, RecordView};
 use super::precedence::Denial;
 use crate::state::State;
+use crate::state::preferences::DecisionQuery;
 use crate::state::preferences::read::decide::{Reason, Verdict};
 use crate::state::preferences::store::record::{Companions, Statement};
 use crate::state::registry::NamespaceId;
@@ -174,7 +175,13 @@ impl State {
 
     /// Returns whether two people are known to have used an identifier.
     pub(crate) fn is_contested(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
-        self.mark(id, identifier) == Mark::Shared || self.is_reused_number(id, identifier)
+        let has_several_users = || {
+            let web = self.web(id, identifier);
+            !web.people[web.named[0]].is_personal() && web.people.users(web.named[0]).len() > 1
+        };
+        self.mark(id, identifier) == Mark::Shared
+            || self.is_reused_number(id, identifier)
+            || self.supports(crate::Feature::LatestWish) && has_several_users()
     }
 
     /// Returns whether the evidence of an opt-in shows that its request named only one identifier.
@@ -210,5 +217,31 @@ impl State {
                 view.own.iter().any(is_old)
                     || is_address && self.is_denied_by_inheritance(view, purpose)
             })
+    }
+}
+
+impl State {
+    /// Returns a gate's verdict, unless it could differ from a node's.
+    pub(crate) fn legacy_local_verdict(&self, query: &DecisionQuery<'_>) -> Option<Verdict> {
+        let namespace = self.namespaces.id(query.namespace).ok()?;
+        let has_expiry = |token: &SubjectToken| {
+            let token = std::slice::from_ref(token);
+            let merged = self.merge_records(namespace, token);
+            let records = self.identifier_view(namespace, token, &merged, Millis(0));
+            records
+                .own
+                .iter()
+                .chain(records.inherited.iter())
+                .any(|record| record.valid_until().is_some())
+        };
+        let verdict = self.decide(query).ok()?;
+        if query.tokens.len() > 1 {
+            let subject = self.merge_subject(namespace, query.tokens);
+            let purpose = self.registry.id(query.purpose)?;
+            if self.extension_needs_node(&subject, purpose, &verdict) {
+                return None;
+            }
+        }
+        (!query.tokens.iter().any(has_expiry)).then_some(verdict)
     }
 }

@@ -1,5 +1,6 @@
 //! Links the identifiers of a write into a ring.
 
+use crate::TokenRole;
 use crate::state::preferences::Key;
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::people::links::{Identifier, Person};
@@ -187,7 +188,7 @@ impl Apply<'_> {
     }
 
     /// Handles an explicit request to link the identifiers of one person.
-    pub fn link_identifiers(&mut self, link: &LinkIdentifiers) -> Reply {
+    pub fn link_into_ring(&mut self, link: &LinkIdentifiers) -> Reply {
         let id = self.state.namespaces.id(&link.namespace)?;
         self.state.check_linkable(id, &link.tokens)?;
         let (_, shared) = self.state.would_link(id, &link.tokens);
@@ -203,5 +204,33 @@ impl Apply<'_> {
         let event_id = self.events.get(first).map(|(event, _)| event.id);
         let joined_accounts = event_id.is_some() && self.report_join(&link.namespace, join);
         Ok(self.link_outcome(event_id, joined_accounts))
+    }
+}
+
+impl State {
+    pub fn legacy_identifiers(
+        &self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> Vec<Vec<SubjectToken>> {
+        let with_role = |role| tokens.iter().filter(move |subject| subject.role == role).cloned();
+        let known: Vec<SubjectToken> = with_role(TokenRole::Primary)
+            .chain(with_role(TokenRole::Alternate))
+            .chain(with_role(TokenRole::Alias))
+            .collect();
+        let subject = |identifier| Some(self.extended(id, self.namespaces.subject(identifier)?));
+        let persons = self
+            .persons(id, &known)
+            .into_iter()
+            .map(|all| all.into_iter().filter_map(subject).collect())
+            .filter(|all: &Vec<SubjectToken>| {
+                // Omit an alternate token that has no links. It is just another hash of an
+                // identifier that the primary token already represents.
+                all.len() > 1
+                    || with_role(TokenRole::Primary).any(|subject| subject.token == all[0].token)
+            });
+        let unlinked =
+            with_role(TokenRole::Primary).filter(|subject| self.identifier(id, subject).is_none());
+        persons.chain(unlinked.map(|subject| vec![subject])).collect()
     }
 }

@@ -5,11 +5,12 @@ use crate::state::preferences::store::record::{
     Companions, Key, Selector, Statement, StatementKind,
 };
 use crate::state::preferences::store::records::{Records, StatementSet, SubjectRecords};
+use crate::state::preferences::{CheckPlan, OptOutOrigin};
 use crate::state::registry::NamespaceId;
 use crate::{
     feature::Feature,
     ids::{Millis, Revision},
-    token::{SubjectToken, Token},
+    token::SubjectToken,
 };
 
 /// A view of all records that apply to one identifier.
@@ -132,16 +133,6 @@ impl State {
             others: merged.collect(),
             is_one_check: true,
         }
-    }
-
-    /// Returns whether a token, or its counterpart in the parent, has any record or link.
-    pub fn is_stored(&self, subject: &SubjectToken) -> bool {
-        let in_parent =
-            subject.parent_token.map(|[_, _, bytes @ ..]| Token { bytes, ..subject.token });
-        in_parent.into_iter().chain([subject.token]).any(|token| {
-            self.records.of_token(token).next().is_some()
-                || self.records.linked_in(token).next().is_some()
-        })
     }
 
     /// Returns a view of one token's records, evaluated at time `at`.
@@ -268,4 +259,40 @@ fn keep_newest<'a>(newest: &mut StatementSet, records: impl Iterator<Item = &'a 
 fn rank(record: &Statement) -> (bool, Millis, Revision) {
     let stated_at = record.stated_at().max(record.repeated_at());
     (record.kind() != StatementKind::Unconfirmed, stated_at, record.revision())
+}
+
+impl CheckPlan<'_> {
+    pub fn legacy_origin(&self, tokens: &[SubjectToken]) -> Option<OptOutOrigin<'_>> {
+        let state = self.state;
+        let namespaces = &self.state.namespaces;
+        let parent = namespaces.parent(self.namespace);
+        // Returns the revision of the oldest opt-out, ignoring all lists but one.
+        let denied_since = |list: Option<NamespaceId>| {
+            let owner = |id| {
+                if Some(id) == list { namespaces.owner(id) } else { id }
+            };
+            let merged = state.records.merge(state, self.namespace, owner, tokens);
+            let view = merged.view(state.evaluation_time(self.query.at));
+            let mut since = None;
+            state.for_each_denial(view, self.id, &|_, record| record.opts_out(), |denial| {
+                since = since.into_iter().chain([denial.record.revision()]).min();
+            });
+            since
+        };
+        let direct = denied_since(None);
+        let in_parent = tokens.iter().filter_map(|own| own.in_parent(parent?.0));
+        let all_tokens = tokens.iter().cloned().chain(in_parent);
+        let partitions = all_tokens.flat_map(|subject| state.records.of_token(subject.token));
+        let lists = partitions
+            .filter_map(|(id, _)| Some((&namespaces.list_info(id)?.name, denied_since(Some(id))?)));
+        let (mut lists, revisions): (Vec<_>, Vec<_>) = lists.unzip();
+        lists.retain(|_| direct.is_none());
+        lists.sort_unstable();
+        lists.dedup();
+        Some(OptOutOrigin {
+            since: revisions.into_iter().chain(direct).min()?,
+            is_direct: direct.is_some(),
+            lists,
+        })
+    }
 }

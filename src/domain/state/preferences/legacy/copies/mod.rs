@@ -1,8 +1,9 @@
 //! The rules of feature levels 17 to 19, which copy opt-outs along links.
 
 pub mod connectors;
+pub mod conversion;
 pub mod decide;
-pub mod derived;
+
 pub mod devices;
 pub mod earlier_address;
 pub mod explain;
@@ -17,6 +18,8 @@ pub mod old_copies;
 pub mod precedence;
 pub mod redundancy;
 pub mod remaining;
+pub mod removal;
 pub mod shared;
 pub mod sources;
+pub mod stale;
 pub mod timeline;

@@ -1,8 +1,8 @@
 //! Handles the copied opt-outs that feature levels below 17 left behind. A copy does not record its
 //! source, so any statement of a linked identifier for the same purpose counts as one.
 
-use super::derived::Derived;
-use super::sources::Source;
+use crate::state::preferences::people::derived::Derived;
+use crate::state::preferences::people::derived::Source;
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::people::links::Identifier;
 use crate::state::preferences::store::record::{Key, Statement};

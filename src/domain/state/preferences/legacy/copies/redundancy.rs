@@ -2,12 +2,11 @@
 
 use super::merge::RecordView;
 use crate::state::State;
+use crate::state::apply::Apply;
 use crate::state::preferences::store::record::{Key, Statement, StatementKind};
 use crate::state::preferences::write::change::SubjectChange;
-use crate::{
-    feature::Feature, ids::Millis, limits, names::Namespace, registry::PurposeId,
-    token::SubjectToken,
-};
+use crate::{CommandOutcome, Recorded, Rejection, Reply};
+use crate::{feature::Feature, ids::Millis, limits, names::Namespace, registry::PurposeId};
 use std::cell::LazyCell;
 
 impl State {
@@ -47,17 +46,7 @@ impl State {
         if let Some(newer) = self.superseding_consent(change) {
             return Some(newer);
         }
-        // A change that specifies an expiry, a consent text, a channel or a new region is not
-        // redundant, even if the preference itself stays the same.
-        let region_unchanged = |subject: &SubjectToken| {
-            let key = Key::new(change.namespace_id, subject.token);
-            change.region.is_none() || self.records.region(&key) == change.region
-        };
-        let has_new_details = change.valid_for_days > 0
-            || !change.consent_text.is_empty()
-            || change.channel.is_some()
-            || !change.tokens.iter().all(region_unchanged);
-        if change.is_direct_statement() && has_new_details {
+        if self.has_new_details(change) {
             return None;
         }
         let mut newest: Option<Statement> = None;
@@ -170,6 +159,64 @@ impl State {
             // A repeated opt-out needs a new event if the person has opted in since the
             // previous opt-out, for example to a descendant purpose.
             _ => !records.consents(registry, purpose).any(|other| other.revokes(own)),
+        })
+    }
+}
+
+impl Apply<'_> {
+    /// Records a change and propagates it to the person's other identifiers. If the change is
+    /// redundant, returns the existing event instead of creating one.
+    pub fn apply_with_copies(
+        &mut self,
+        mut change: SubjectChange<'_>,
+    ) -> Result<Recorded, Rejection> {
+        if !self.state.supports(Feature::Inheritance) {
+            return self.legacy_apply_change(change);
+        }
+        self.state.drop_unusable_details(&mut change);
+        let join = self.state.find_join(change.namespace_id, change.tokens);
+        let links = !change.awaits_confirmation();
+        let graph = self.prepare_write(&change.subject(), links)?;
+        let first = self.events.len();
+        let mut recorded = match self.state.find_redundant(&change) {
+            Some(existing) => self.repeat_change(&change, change.tokens, &existing),
+            None => self.record_change(&mut change)?,
+        };
+        if links {
+            self.record_links(&change.subject())?;
+            self.opt_out_local_numbers(&change, recorded.event_id)?;
+        }
+        self.inherit(&change.subject(), first, graph)?;
+        recorded.joined_accounts = self.report_join(change.namespace, join);
+        Ok(recorded)
+    }
+}
+
+impl Apply<'_> {
+    pub fn retry_with_copies(
+        &mut self,
+        change: SubjectChange<'_>,
+        cached: CommandOutcome,
+    ) -> Reply {
+        if !self.state.supports(Feature::Inheritance) {
+            return self.legacy_retry(change, cached);
+        }
+        let is_in_effect = change.denied.is_empty()
+            || self.state.all_linked_opted_out(&change) && self.state.all_named_opted_out(&change);
+        if !is_in_effect {
+            return self.apply_change(change).map(CommandOutcome::Preference);
+        }
+        self.state.track_repeat(&change, change.tokens);
+        self.inherit(&change.subject(), self.events.len(), None)?;
+        Ok(cached)
+    }
+}
+impl State {
+    /// Returns whether the change's opt-outs are all in effect for the identifiers that it names.
+    pub fn all_named_opted_out(&self, change: &SubjectChange<'_>) -> bool {
+        change.tokens.iter().all(|subject| {
+            let records = self.records.get(&Key::new(change.namespace_id, subject.token));
+            change.denied.iter().all(|purpose| records.is_opted_out(&self.registry, *purpose))
         })
     }
 }

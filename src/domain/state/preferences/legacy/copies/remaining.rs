@@ -14,7 +14,7 @@ use crate::{
 impl State {
     /// Returns the `wanted` purposes that an opt-out denies for the subject, a linked identifier or
     /// one of their devices.
-    pub fn remaining_opt_outs(
+    pub fn legacy_remaining_opt_outs(
         &self,
         namespace: &Namespace,
         tokens: &[SubjectToken],

@@ -1,6 +1,8 @@
 //! Unlinks a marked identifier, and determines the opt-outs that it keeps.
 
-use super::sources::{Inheritance, Source, Topic};
+use super::sources::Inheritance;
+use crate::state::preferences::people::derived::Source;
+use crate::state::preferences::people::derived::Topic;
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::Key;
 use crate::state::{State, apply::Apply, registry::NamespaceId};

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::state::preferences::people::derived::{Source, Topic};
 use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::people::person::Subject;
 use crate::state::preferences::store::{
@@ -10,32 +11,7 @@ use crate::state::preferences::store::{
     records::{StatementSet, SubjectRecords},
 };
 use crate::state::{State, registry::NamespaceId};
-use crate::{ListName, Millis, SubjectToken, Token, calling_codes, registry::PurposeId};
-
-/// The opt-outs of which an identifier needs only the newest.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Topic {
-    pub list: Option<ListName>,
-    pub is_signal: bool,
-    pub(crate) purpose: PurposeId,
-    /// Set only when an undo changes the date of a bounce, because nobody inherits one.
-    pub is_bounce: bool,
-    /// See [`Statement::is_part`].
-    pub is_part: bool,
-}
-
-/// An opt-out that can be inherited.
-#[derive(Clone)]
-pub struct Source {
-    pub topic: Topic,
-    pub key: Key,
-    pub record: Statement,
-    pub from_parent: bool,
-    /// Whether this is the result of [`Self::narrowed`].
-    pub is_narrowed: bool,
-    /// The member, and the index among its records, in the input of [`Graph::inheritances_from`].
-    pub origin: Option<(usize, usize)>,
-}
+use crate::{Millis, SubjectToken, Token, calling_codes, registry::PurposeId};
 
 /// The tokens of one person in one namespace, and the statements that apply to all of them.
 pub struct Inheritance {
@@ -45,26 +21,6 @@ pub struct Inheritance {
 }
 
 impl Source {
-    pub fn new(state: &State, key: Key, mut record: Statement) -> Self {
-        let list = state.namespaces.list_info(key.namespace()).map(|list| list.name.clone());
-        if list.is_some() {
-            // A list's opt-out is inherited with its own date. See `Statement::repeated_at`.
-            record = record.with_repeat(Millis(0));
-        }
-        let topic = Topic {
-            list,
-            is_signal: record.is_signal(),
-            purpose: record.purpose(),
-            is_bounce: record.is_bounce(),
-            is_part: record.is_part(),
-        };
-        Self { topic, key, record, from_parent: false, is_narrowed: false, origin: None }
-    }
-
-    pub fn time(&self) -> Millis {
-        self.record.last_stated()
-    }
-
     /// Returns what a relative or a device inherits: the opt-out if one of `purposes` covers it,
     /// and otherwise a part for each one that it covers. The name of its list stays behind.
     pub(crate) fn narrowed(&self, state: &State, purposes: &[PurposeId]) -> Vec<Self> {
@@ -153,6 +109,9 @@ impl State {
     pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> StatementSet {
         let id = self.namespaces.owner(subject.partition);
         let tokens = subject.tokens;
+        if self.supports(crate::Feature::LatestWish) {
+            return self.opt_ins_around(&self.web(id, tokens)).collect();
+        }
         if !self.may_inherit(id, tokens) {
             let own =
                 tokens.iter().flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());

@@ -7,7 +7,7 @@ use crate::state::preferences::store::records::{StatementSet, SubjectRecords};
 use crate::{Event, EventId, Millis, SubjectToken, Token};
 use std::collections::BTreeSet;
 
-use super::sources::Source;
+use crate::state::preferences::people::derived::Source;
 use crate::state::preferences::read::periods::{AuditedSubject, Period, PeriodKind, PeriodQuery};
 use crate::state::preferences::store::record::Layer;
 /// Every statement that has ever applied to the identifiers of a subject.
@@ -103,19 +103,8 @@ impl<'a> Timeline<'a> {
         let dates: BTreeSet<Millis> = statements.flat_map(DatedStatement::dates).collect();
         let mut periods: Vec<Period> = Vec::new();
         for at in dates {
-            let open = periods.last_mut().filter(|period| period.end.is_none());
-            match (open, self.opt_out_at(at)) {
-                (Some(period), None) => period.end = Some(at),
-                (None, Some(event)) => {
-                    let event = (event != NO_EVENT).then_some(event);
-                    periods.push(Period {
-                        kind: PeriodKind::OptedOut(event),
-                        start: at,
-                        end: None,
-                    });
-                }
-                (Some(_), Some(_)) | (None, None) => {}
-            }
+            let event = self.opt_out_at(at).map(|event| (event != NO_EVENT).then_some(event));
+            Period::advance(&mut periods, at, event.map(PeriodKind::OptedOut));
         }
         periods
     }
@@ -179,5 +168,18 @@ impl DatedStatements {
         };
         let record = Statement::new(purpose, kind, id, revision, at);
         Some(DatedStatement { record, ..*stated })
+    }
+}
+
+impl AuditedSubject<'_> {
+    pub(crate) fn legacy_periods(&self, history: &[Event]) -> (Vec<Period>, Vec<DatedStatement>) {
+        let timeline = Timeline::new(self, history);
+        let identifiers = || SubjectToken::identifiers(self.tokens);
+        let statements = || identifiers().flat_map(|tokens| timeline.of(tokens));
+        let mut periods = Vec::new();
+        if statements().any(|one| one.record.opts_out()) {
+            periods = timeline.opted_out_periods();
+        }
+        (periods, statements().copied().collect())
     }
 }

@@ -54,10 +54,21 @@ impl Companions {
 }
 
 impl Statement {
-    /// Returns the companions of an opt-in, unless it is from before feature level 19.
+    /// Returns the companions of an opt-in from feature level 19, or of an opt-out from level 20.
+    /// An opt-out has all or none.
     pub fn companions(&self) -> Option<Companions> {
         let bits = self.revision.get() >> REVISION_BITS;
         (bits & RECORDED != 0).then_some(Companions(bits & !RECORDED))
+    }
+
+    /// Returns whether the statement's request is known to have named no other person.
+    pub fn is_anonymous(&self) -> bool {
+        self.companions() == Some(Companions::NONE)
+    }
+
+    /// Returns whether an opt-in's request also named an account.
+    pub fn named_account(&self) -> bool {
+        self.companions().is_some_and(|named| named.intersects(Companions::ACCOUNT))
     }
 
     /// Replaces the revision, and keeps the companions.

@@ -45,6 +45,10 @@ pub enum StatementKind {
     InheritedPart = 44,
     ReleasedPart = 45,
     KeptPart = 46,
+    /// An opt-out that arrived after a newer one of the same purpose.
+    Outranked = 47,
+    /// A notice that a choice under another identifier allows the purpose.
+    Lifted = 48,
 }
 
 /// Records in different layers never replace each other.
@@ -54,7 +58,7 @@ pub enum Layer {
     Stated,
     /// The person's last opt-out, while an opt-in occupies the `Stated` layer.
     Separate,
-    /// The newest inherited opt-out.
+    /// A notice, or below feature level 20 the newest inherited opt-out.
     Inherited,
     /// An inherited opt-out that has become a statement.
     Kept,
@@ -64,6 +68,8 @@ pub enum Layer {
     Bounce,
     /// A double opt-in that was requested while the purpose was denied. It affects no decision.
     Pending,
+    /// The latest opt-out that is stored only as history.
+    Outranked,
 }
 
 impl StatementKind {
@@ -103,7 +109,9 @@ impl StatementKind {
             | Self::ReleasedInherited
             | Self::ReleasedInheritedSignal
             | Self::InheritedPart
+            | Self::Lifted
             | Self::ReleasedPart => Layer::Inherited,
+            Self::Outranked => Layer::Outranked,
             Self::Kept | Self::KeptSignal | Self::ReleasedKept | Self::KeptPart => Layer::Kept,
             Self::Erasure => Layer::Erasure,
             Self::Bounce | Self::ReleasedBounce => Layer::Bounce,
@@ -124,7 +132,20 @@ impl StatementKind {
                 | Self::ReleasedPart
                 | Self::ReleasedBounce
                 | Self::Pending
+                | Self::Outranked
+                | Self::Lifted
         )
+    }
+
+    /// Returns the tombstone that replaces a notice.
+    pub fn released(self) -> Self {
+        match self {
+            Self::LinkedOptOut => Self::Released,
+            Self::LinkedSignal => Self::ReleasedSignal,
+            Self::InheritedSignal => Self::ReleasedInheritedSignal,
+            Self::InheritedPart => Self::ReleasedPart,
+            _ => Self::ReleasedInherited,
+        }
     }
 
     pub fn opts_in(self) -> bool {

@@ -46,7 +46,17 @@ impl Record<'_> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tombstone<'a>(&'a Statement);
 
-impl Tombstone<'_> {
+impl<'a> Tombstone<'a> {
+    /// Returns the notice that another identifier's choice allows the purpose, if it is one.
+    pub fn lifted(self) -> Option<&'a Statement> {
+        self.0.is_lifted().then_some(self.0)
+    }
+
+    /// Returns the opt-out that a newer one had outranked when it arrived, if it is one.
+    pub fn outranked(self) -> Option<&'a Statement> {
+        (self.0.kind == StatementKind::Outranked).then_some(self.0)
+    }
+
     pub fn layer(self) -> Layer {
         self.0.layer()
     }
@@ -58,15 +68,15 @@ impl Tombstone<'_> {
 
 /// A 48-bit integer, which is enough for a `UUIDv7` timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct U48([u8; 6]);
+pub(super) struct U48([u8; 6]);
 
 impl U48 {
-    fn new(value: u64) -> Self {
+    pub(super) fn new(value: u64) -> Self {
         let [_, _, bytes @ ..] = value.to_be_bytes();
         Self(bytes)
     }
 
-    fn get(self) -> u64 {
+    pub(super) fn get(self) -> u64 {
         let mut bytes = [0; 8];
         bytes[2..].copy_from_slice(&self.0);
         u64::from_be_bytes(bytes)

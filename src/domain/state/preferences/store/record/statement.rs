@@ -90,12 +90,21 @@ impl Statement {
     #[must_use]
     pub fn rewritten(self, event: &Event, stated_at: Millis) -> Self {
         let new = Self::new(self.purpose(), self.kind, event.id, event.revision, stated_at);
-        Self { extra: self.extra, ..new }
+        let new = Self { extra: self.extra, ..new };
+        if self.companions().is_some() {
+            Self { revision: self.revision, ..new }.with_revision(event.revision)
+        } else {
+            new
+        }
     }
 
     /// Replaces a date that may be wrong with the earliest possible one for an opt-in, and with
     /// the latest for an opt-out. A consent keeps its duration.
-    pub(super) fn redated(mut self, now: Millis, last_correct: Millis) -> Self {
+    pub(in crate::state::preferences::store) fn redated(
+        mut self,
+        now: Millis,
+        last_correct: Millis,
+    ) -> Self {
         let stated_at = self.stated_at();
         if self.opts_in() && stated_at > last_correct {
             self.stated_at = U48::new(last_correct.0);
@@ -196,6 +205,20 @@ impl Statement {
     /// Returns whether the record came from another identifier or namespace.
     pub fn is_copy(&self) -> bool {
         self.kind.is_linked() || matches!(self.layer(), Layer::Inherited | Layer::Kept)
+    }
+
+    /// Returns whether the record only reports an opt-out of another identifier or namespace.
+    pub fn is_notice(&self) -> bool {
+        self.kind.is_linked() || self.layer() == Layer::Inherited
+    }
+
+    pub fn is_lifted(&self) -> bool {
+        self.kind == StatementKind::Lifted
+    }
+
+    #[must_use]
+    pub(crate) fn for_purpose(self, purpose: PurposeId) -> Self {
+        Self { purpose: purpose.0.to_be_bytes(), ..self }
     }
 
     pub fn awaits_confirmation(&self) -> bool {

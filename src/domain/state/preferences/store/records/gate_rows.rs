@@ -7,7 +7,7 @@ use crate::state::preferences::store::record::{Key, Packed, ROW_BYTES};
 /// A record of any type, which can be copied to another table but not read.
 pub struct GateRow {
     pub key: Key,
-    record: Packed,
+    pub(super) record: Packed,
 }
 
 impl GateRow {

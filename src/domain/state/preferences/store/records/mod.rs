@@ -8,6 +8,7 @@ mod set;
 mod shard;
 mod snapshot;
 mod subject;
+mod ties;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +32,7 @@ pub use numbers::Number;
 pub use set::StatementSet;
 pub use snapshot::RecordPosition;
 pub use subject::SubjectRecords;
+pub use ties::{Consent, Tie, Tied};
 
 /// The number of shards. Must be a power of two.
 const SHARDS: usize = 1_024;
@@ -141,6 +143,7 @@ impl Records {
             tokens.iter().map(|token| (self.token_shard(*token), Key::new(NamespaceId(0), *token)))
         };
         self.prefetch_records(tokens.iter().copied());
+        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.tied, key)));
         CompactMap::prefetch(shards().map(|(shard, key)| (&shard.links, key)));
         CompactMap::prefetch(shards().map(|(shard, key)| (&shard.link_imports, key)));
         CompactMap::prefetch(shards().map(|(shard, key)| (&shard.numbers, key)));
@@ -286,6 +289,13 @@ impl Records {
                     }
                 }
             }
+            for (key, _) in before.tied.iter() {
+                self.update_tied(*key, |tied| {
+                    for consent in &mut tied.consents {
+                        consent.record = consent.record.redated(now, last_correct);
+                    }
+                });
+            }
             for (key, rows) in before.contributions.iter() {
                 let rows = rows.iter().map(|row| Contribution { at: row.at.min(now), ..*row });
                 self.replace_contributions(*key, |_| true, rows);
@@ -302,6 +312,14 @@ impl Records {
     pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
         let entries = self.shards.iter().flat_map(|shard| shard.subjects());
         entries.map(|(key, _)| *key)
+    }
+
+    /// Returns the sorted keys of a shard's subjects, or `None` after the last shard.
+    pub fn keys_in_shard(&self, shard: u32) -> Option<Vec<Key>> {
+        let subjects = self.shards.get(shard as usize)?.subjects();
+        let mut keys: Vec<_> = subjects.map(|(key, _)| *key).collect();
+        keys.sort_unstable();
+        Some(keys)
     }
 
     /// Returns all active statements, ordered by shard, key and selector.
@@ -444,7 +462,16 @@ impl Records {
         };
         let links = |shard: &Arc<Shard>| {
             let ends = shard.devices.iter().map(|(_, ends)| size_of_val(&**ends)).sum::<usize>();
-            shard.links.bytes() + shard.numbers.bytes() + shard.devices.bytes() + ends
+            let ties = shard
+                .tied
+                .iter()
+                .map(|(_, one)| size_of_val(&*one.ties) + size_of_val(&*one.consents));
+            shard.links.bytes()
+                + shard.numbers.bytes()
+                + shard.devices.bytes()
+                + ends
+                + shard.tied.bytes()
+                + ties.sum::<usize>()
         };
         let shards = || self.shards.iter();
         (shards().map(record_bytes).sum(), shards().map(links).sum())

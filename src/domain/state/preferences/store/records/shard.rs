@@ -26,6 +26,9 @@ pub struct Shard {
     pub numbers: CompactMap<Number>,
     pub devices: CompactMap<Box<[Attached]>>,
     pub attachment_count: u64,
+    pub tied: CompactMap<super::Tied>,
+    /// The approximate size of `tied` in a snapshot.
+    pub tied_bytes: u64,
     pub contributions: CompactMap<Vec<Contribution>>,
     pub contribution_count: u64,
     pub records: u64,

@@ -73,6 +73,7 @@ impl Records {
             .sum::<u64>();
         rows.saturating_add(self.extra_count().saturating_mul(REPEAT_BYTES as u64))
             .saturating_add(links.saturating_mul(LINK_ROW_BYTES))
+            .saturating_add(self.shards.iter().map(|shard| shard.tied_bytes).sum())
             .saturating_add(self.regions_len().saturating_mul(REGION_ROW_BYTES))
     }
 

@@ -112,6 +112,12 @@ impl<'a> SubjectRecords<'a> {
             .filter_map(|record| if let Packed::Statement(one) = record { Some(one) } else { None })
     }
 
+    /// Returns the earliest browser signal that named the subject.
+    pub fn first_signal(self) -> Option<&'a Statement> {
+        let signals = self.iter().filter(|record| record.kind() == StatementKind::SignalOptOut);
+        signals.min_by_key(|record| (record.recency(), record.purpose()))
+    }
+
     /// Returns the signal record for exactly this purpose.
     pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Statement> {
         self.selected(Selector { is_signal: true, ..Selector::stated(purpose) })

@@ -4,39 +4,18 @@
 mod remedy;
 mod statements;
 
-use std::cmp::Reverse;
-
 use refrain_proto::v1::{self, DecisionRule as Rule, Explanation};
 
 use self::statements::Statements;
-use super::decide::Evaluation;
 use super::decide::Finding;
 use super::last_word::Checked;
 use super::merge::{MergedRecords, MergedSubject};
 use crate::state::preferences::read::decide::DecisionQuery;
+use crate::state::preferences::read::decide::Evaluation;
 use crate::state::preferences::read::decide::Verdict;
+use crate::state::preferences::read::explain::{Audience, newest};
 use crate::state::{State, preferences::Statement};
-use crate::{IdentifierType, Mark, Namespace, PurposeName, Region, Rejection, SubjectToken};
-
-/// Maximum length of each list of statements in an explanation.
-const MAX_LISTED: usize = 2;
-
-/// The details that a caller may see about a purpose in a namespace.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Visibility {
-    Nothing,
-    Preferences,
-    /// Also links and history.
-    History,
-}
-
-/// The recipient of an explanation.
-#[derive(Clone, Copy)]
-pub struct Audience<'a> {
-    /// The index in the request of each identifier among the query's tokens.
-    pub positions: &'a [u32],
-    pub visibility: &'a dyn Fn(&Namespace, &PurposeName) -> Visibility,
-}
+use crate::{IdentifierType, Mark, PurposeName, Rejection, SubjectToken};
 
 /// Explains the decisions about one subject.
 pub struct Explainer<'a> {
@@ -48,22 +27,15 @@ pub struct Explainer<'a> {
 }
 
 impl State {
-    /// Prepares explanations for the subject of a query, whose purpose is ignored.
-    pub fn explainer<'a>(
+    pub fn legacy_explainer<'a>(
         &'a self,
+        id: crate::state::NamespaceId,
         query: DecisionQuery<'a>,
         audience: Audience<'a>,
-    ) -> Result<Explainer<'a>, Rejection> {
-        let DecisionQuery { namespace, tokens, schema_version, min_revision, .. } = query;
-        let id = self.validate_query(namespace, tokens, schema_version, min_revision)?;
-        self.check_parent_tokens(id, tokens)?;
-        Ok(Explainer {
-            state: self,
-            query,
-            audience,
-            subject: self.merge_subject(id, tokens),
-            statements: Statements::new(self, id, tokens, audience),
-        })
+    ) -> Explainer<'a> {
+        let subject = self.merge_subject(id, query.tokens);
+        let statements = Statements::new(self, id, query.tokens, audience);
+        Explainer { state: self, query, audience, subject, statements }
     }
 }
 
@@ -163,24 +135,7 @@ impl Explainer<'_> {
             Finding::Overridden(_) => Rule::Override,
             Finding::OptedIn(_) => Rule::Consent,
             Finding::DefaultDeny | Finding::DefaultAllow => {
-                let purpose = evaluation.purpose;
-                let denies = finding.denies();
-                let regions =
-                    self.query.region.into_iter().chain(evaluation.recorded_region(tokens));
-                let region = regions.filter(|one| *one != Region::STRICTEST).find(|one| {
-                    !purpose.regions.is_empty() && purpose.denies(Some(*one)) == denies
-                });
-                let visibility = (self.audience.visibility)(self.query.namespace, &purpose.name);
-                if region == self.query.region || visibility == Visibility::History {
-                    explanation.region = region.map_or_default(|one| one.to_string());
-                }
-                match (region, denies) {
-                    (Some(_), true) => Rule::RegionalDeny,
-                    (Some(_), false) => Rule::RegionalAllow,
-                    (None, true) if purpose.default_deny => Rule::DefaultDeny,
-                    (None, true) => Rule::UnknownRegion,
-                    (None, false) => Rule::DefaultAllow,
-                }
+                evaluation.default_rule(tokens, self.audience, explanation)
             }
         }
     }
@@ -269,16 +224,6 @@ impl Explainer<'_> {
         }
         found
     }
-}
-
-/// Returns the newest statements, without copies of each other.
-fn newest(statements: impl IntoIterator<Item = v1::Statement>) -> Vec<v1::Statement> {
-    let time = |one: &v1::Statement| one.stated_at.map(|at| (at.seconds, at.nanos));
-    let mut all: Vec<_> = statements.into_iter().collect();
-    all.sort_by_key(|one| (Reverse(time(one)), one.purpose.clone(), one.inherited));
-    all.dedup_by(|next, one| time(next) == time(one) && next.purpose == one.purpose);
-    all.truncate(MAX_LISTED);
-    all
 }
 
 impl<'a> Finding<'a> {

@@ -3,9 +3,9 @@
 use refrain_proto::v1::{Change, Remedy};
 use uuid::Uuid;
 
-use super::super::decide::Evaluation;
 use super::super::merge::{MergedRecords, MergedSubject};
 use super::Explainer;
+use crate::state::preferences::read::decide::Evaluation;
 use crate::state::preferences::read::decide::Reason;
 use crate::state::preferences::read::decide::Verdict;
 use crate::state::preferences::store::record::{Companions, Statement, StatementKind};
@@ -107,17 +107,6 @@ impl Explainer<'_> {
     }
 
     fn change(&self, change: Change, of: &Identifiers<'_>, purposes: &[PurposeId]) -> Remedy {
-        let purposes = || purposes.iter().filter_map(|id| self.state.registry.purpose(*id));
-        let mut consent_texts: Vec<_> = purposes().map(|one| one.consent_text.clone()).collect();
-        consent_texts.retain(|text| change == Change::OptIn && !text.is_empty());
-        consent_texts.sort_unstable();
-        consent_texts.dedup();
-        Remedy {
-            change: change.into(),
-            purposes: purposes().map(|one| one.name.to_string()).collect(),
-            identifiers: of.iter().filter_map(|tokens| self.position(tokens)).collect(),
-            consent_texts,
-            end_overrides: false,
-        }
+        self.state.remedy(change, of.iter().filter_map(|tokens| self.position(tokens)), purposes)
     }
 }

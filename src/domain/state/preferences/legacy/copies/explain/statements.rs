@@ -2,11 +2,12 @@
 
 use refrain_proto::v1::{self, StatementKind as Kind};
 
-use super::super::decide::Evaluation;
 use super::super::decide::Finding;
-use super::super::sources::{Inheritance, Source};
-use super::{Audience, Visibility};
+use super::super::sources::Inheritance;
+use crate::state::preferences::people::derived::Source;
 use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::read::decide::Evaluation;
+use crate::state::preferences::read::explain::{Audience, Visibility};
 use crate::state::preferences::store::record::{Key, Layer, Statement, StatementKind};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Millis, SubjectToken, Token, TokenRole, registry::PurposeId};

@@ -1,8 +1,7 @@
-//! Turns changes to inherited opt-outs into events.
+//! Turns the opt-outs that the cluster derives, such as notices and kept ones, into events.
 
 use std::collections::BTreeMap;
 
-use super::sources::{Source, Topic};
 use crate::state::preferences::store::records::SubjectRecords;
 use crate::state::preferences::{Key, Statement};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
@@ -11,6 +10,53 @@ use crate::{
     Principal, Rejection, ServiceName, Signal, SubjectToken, TokenRole, limits,
     registry::PurposeId,
 };
+
+/// The opt-outs of which an identifier needs only the newest.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Topic {
+    pub list: Option<ListName>,
+    pub is_signal: bool,
+    pub(crate) purpose: PurposeId,
+    /// Set only when an undo changes the date of a bounce, because nobody inherits one.
+    pub is_bounce: bool,
+    /// See [`Statement::is_part`].
+    pub is_part: bool,
+}
+
+/// An opt-out that can be inherited.
+#[derive(Clone)]
+pub struct Source {
+    pub topic: Topic,
+    pub key: Key,
+    pub record: Statement,
+    pub from_parent: bool,
+    /// Whether this is the result of [`Self::narrowed`].
+    pub is_narrowed: bool,
+    /// The member, and the index among its records, in the input of [`Graph::inheritances_from`].
+    pub origin: Option<(usize, usize)>,
+}
+
+impl Source {
+    pub fn new(state: &State, key: Key, mut record: Statement) -> Self {
+        let list = state.namespaces.list_info(key.namespace()).map(|list| list.name.clone());
+        if list.is_some() {
+            // A list's opt-out is inherited with its own date. See `Statement::repeated_at`.
+            record = record.with_repeat(Millis(0));
+        }
+        let topic = Topic {
+            list,
+            is_signal: record.is_signal(),
+            purpose: record.purpose(),
+            is_bounce: record.is_bounce(),
+            is_part: record.is_part(),
+        };
+        Self { topic, key, record, from_parent: false, is_narrowed: false, origin: None }
+    }
+
+    pub fn time(&self) -> Millis {
+        self.record.last_stated()
+    }
+}
 
 /// The properties that the changes in one event have in common. Removals sort first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

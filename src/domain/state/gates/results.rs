@@ -1,0 +1,79 @@
+//! Decides from each identifier's own statements and notices, for readers who know no links.
+
+use std::slice::from_ref;
+
+use crate::decision::{Check, ChoiceKind, Denial, Finding, Id, Kind, Origin};
+use crate::registry::PurposeId;
+use crate::state::preferences::{Depth, Search, Web};
+use crate::{Decision, DecisionQuery, Reason, State, Verdict};
+
+impl Web {
+    /// Returns whether every possible set of links leads to the `finding` of a web of notices.
+    ///
+    /// Notices give each identifier its answer when it is checked alone. An opt-out counts in a
+    /// larger check only if it does so for one of them, but the others can outrank it.
+    pub fn is_certain(&self, check: Check<'_>, purpose: PurposeId, finding: Finding<'_>) -> bool {
+        let people = &self.people;
+        if self.notices.iter().any(|one| one.record.is_lifted()) {
+            return false;
+        }
+        if self.named.len() == 1 {
+            return true;
+        }
+        let alone = |id: &Id| {
+            let mut denials = Check { named: from_ref(id), ..check }.denials(purpose);
+            denials.retain(|denial| denial.choice.kind != ChoiceKind::Bounce);
+            denials.iter().map(|denial| denial.choice.at).max()
+        };
+        if self.named.iter().all(|id| alone(id).is_none()) {
+            // A link can extend a consent.
+            let lacks_consent =
+                matches!(finding, Finding::DefaultDeny(_) | Finding::Unconfirmed(..));
+            return !lacks_consent || people.choices().all(|one| one.kind != ChoiceKind::OptIn);
+        }
+        let is_final = |denial: &Denial<'_>| {
+            let is_own = !denial.choice.record.is_notice() && denial.choice.origin == Origin::Here;
+            denial.choice.kind == ChoiceKind::Erasure
+                || denial.choice.kind == ChoiceKind::OptOut
+                    && is_own
+                    && check.is_address(denial.denied, denial.purpose)
+        };
+        let is_unanswered = |id: &Id| {
+            let others = self.named.iter().filter(|other| *other != id);
+            let mut opt_ins = others.flat_map(|other| people[*other].choices_of(ChoiceKind::OptIn));
+            let overlaps = |other| {
+                let related = check.registry.also_denied_by(other).iter();
+                related.chain([&other]).any(|other| check.registry.overlap(*other, purpose))
+            };
+            alone(id).is_some_and(|at| !opt_ins.any(|one| one.at >= at && overlaps(one.purpose())))
+        };
+        // Any address or account could be a crowd, whose denial counts only without a person.
+        let may_be_person =
+            |id: &&Id| people[**id].is_personal() || people[**id].kind <= Kind::Email;
+        let mut persons = self.named.iter().filter(may_be_person).peekable();
+        let is_denied = match persons.peek() {
+            Some(_) => persons.all(is_unanswered),
+            None => self.named.iter().any(is_unanswered),
+        };
+        matches!(finding, Finding::Denied(denial) if denial.choice.kind != ChoiceKind::Bounce)
+            && (is_denied || check.denials(purpose).iter().any(is_final))
+    }
+}
+
+impl State {
+    /// Returns a gate's verdict, unless it depends on a link or on the time.
+    pub(super) fn local_verdict(&self, query: &DecisionQuery<'_>) -> Option<Verdict> {
+        let plan = self.plan_check(query).ok()?;
+        let evaluation = self.evaluation(query, plan.namespace, (plan.id, plan.purpose), false);
+        if plan.purpose.essential {
+            return Some(evaluation.verdict(Decision::Allow, Reason::Essential, None));
+        }
+        let web =
+            Search::new(self, plan.namespace, Depth::Notices).run([(plan.namespace, query.tokens)]);
+        let check = web.check(self, &web.named, evaluation.at);
+        let finding = evaluation.find(&web, check);
+        let can_expire = web.people.choices().any(|one| one.record.valid_until().is_some());
+        (!can_expire && web.is_certain(check, plan.id, finding))
+            .then(|| evaluation.verdict_for(&web, finding))
+    }
+}

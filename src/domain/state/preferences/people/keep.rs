@@ -1,0 +1,126 @@
+//! Records the opt-outs that a removal would end as statements of those whom they denied (rule 8).
+
+use std::slice::from_ref;
+
+use super::derived::{Derived, Source};
+use super::search::Depth;
+use super::web::{Starts, Web};
+use crate::decision::{Check, Choice, ChoiceKind, Id, Origin};
+use crate::registry::PurposeId;
+use crate::state::{Key, State, apply::Apply, registry::NamespaceId};
+use crate::{Derivation, IdentifierType, Rejection, SubjectToken};
+
+/// Returns the opt-outs that deny a purpose itself.
+fn opt_outs(check: Check<'_>, purpose: PurposeId) -> Vec<&Choice> {
+    let denials = check.direct_denials(purpose).into_iter().map(|one| one.choice);
+    denials.filter(|one| one.kind == ChoiceKind::OptOut).collect()
+}
+
+impl State {
+    /// Adds the opt-outs that an identifier of this state's `web` loses in the state `after`.
+    fn lost_opt_outs(&self, after: &Self, web: &Web, id: Id, changes: &mut Derived) {
+        let namespace = web.namespace;
+        let before = web.check(self, from_ref(&id), after.log_time);
+        let purposes = web.turning_points(self);
+        for token in web.tokens(self, id) {
+            let is_borrowed = self.shared_token(namespace, &token) == Some(token.token);
+            let has_left = self.namespaces.parent(namespace) != after.namespaces.parent(namespace);
+            if is_borrowed && has_left {
+                continue;
+            }
+            let token = after.extended(namespace, token.without_parent());
+            let now =
+                after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);
+            let remaining = now.check(after, &now.named, after.log_time);
+            let is_lasting = |one: &Choice| one.key == Key::new(namespace, token.token);
+            let mut kept: Vec<Source> = Vec::new();
+            for &purpose in &purposes {
+                let remains = |lost: &Choice| {
+                    let mut others = opt_outs(remaining, purpose).into_iter();
+                    others.any(|one| one.at == lost.at || one.at > lost.at && is_lasting(one))
+                        || after.is_forgotten_since(namespace, token.token, lost.at)
+                        || kept.iter().any(|one| {
+                            one.time() >= lost.at
+                                && self.registry.covers(one.topic.purpose, purpose)
+                        })
+                };
+                let lost = opt_outs(before, purpose).into_iter().filter(|one| !remains(one));
+                if let Some(lost) = lost.max_by_key(|one| (one.at, one.record.revision())) {
+                    for part in self.wholly_denied(before, purpose, &purposes) {
+                        let mut source = Source::of_choice(self, namespace, lost, part);
+                        source.from_parent = false;
+                        source.topic.is_part = lost.record.is_part();
+                        kept.push(source);
+                    }
+                }
+            }
+            kept.iter().for_each(|source| changes.set_always(namespace, &token, source));
+        }
+    }
+
+    /// Divides a denied purpose into the broadest ones whose opt-out would deny nothing else.
+    fn wholly_denied(
+        &self,
+        check: Check<'_>,
+        purpose: PurposeId,
+        all: &[PurposeId],
+    ) -> Vec<PurposeId> {
+        let registry = &*self.registry;
+        let has_own_opt_in = |part: PurposeId| {
+            let mut own = check.people[check.named[0]].choices_of(ChoiceKind::OptIn);
+            own.any(|one| {
+                one.origin == Origin::Here && !one.is_from_account() && one.purpose() == part
+            })
+        };
+        let is_allowed = |part: &PurposeId| opt_outs(check, *part).is_empty();
+        let mut below = all.iter().filter(|part| registry.is_descendant(**part, purpose));
+        if !below.any(|part| is_allowed(part) && !has_own_opt_in(*part)) {
+            return vec![purpose];
+        }
+        let children = registry.ids().filter(|child| {
+            registry.path(*child).nth(1) == Some(purpose) && !registry.is_essential(*child)
+        });
+        let denied = children.filter(|child| !is_allowed(child));
+        denied.flat_map(|child| self.wholly_denied(check, child, all)).collect()
+    }
+}
+
+impl Apply<'_> {
+    /// Keeps the opt-outs that the identifiers around `starts` had in the state `before`.
+    pub fn keep(&mut self, before: &State, starts: &Starts) -> Result<(), Rejection> {
+        let Some((home, _)) = starts.first() else { return Ok(()) };
+        for id in before.family(*home) {
+            let mut all = Vec::new();
+            before.for_each_affected(id, starts, |web, one| {
+                if web.people.choices().any(|choice| choice.kind == ChoiceKind::OptOut) {
+                    let mut changes = Derived::default();
+                    before.lost_opt_outs(self.state, web, one, &mut changes);
+                    all.push(changes);
+                }
+            });
+            for changes in all {
+                self.record_derived(changes, Some(Derivation::Kept), None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the opt-outs that have reached anyone through a child that has just left its family.
+    pub fn keep_after_departure(
+        &mut self,
+        before: &State,
+        child: NamespaceId,
+    ) -> Result<(), Rejection> {
+        let family = before.family(child);
+        for key in before.records.keys() {
+            let id = before.namespaces.owner(key.namespace());
+            let mut records = before.records.get(&key).iter();
+            if family.contains(&id) && records.any(|one| one.opts_out() && !one.is_notice()) {
+                // Only links store a token's type.
+                let token = SubjectToken::new(IdentifierType::NONE, key.token());
+                self.keep(before, &vec![(id, vec![token])])?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,164 @@
+//! Unlinks and marks identifiers, and settles the effects of any removal.
+
+use super::graph::Graph;
+use super::notices::Cause;
+use super::person::Subject;
+use super::search::Depth;
+use super::web::{Starts, Web};
+use crate::decision::{Id, Kind};
+use crate::state::preferences::Key;
+use crate::state::{State, apply::Apply, registry::NamespaceId};
+use crate::{Derivation, Event, EventId, Mark, Rejection, Reply, SubjectToken, Unlink};
+
+impl State {
+    /// Returns the web of the identifiers in an unlink. A removal shares no token with the family.
+    pub(super) fn web_of_unlink(&self, id: NamespaceId, tokens: &[SubjectToken]) -> Web {
+        let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
+        self.web_around(id, &vec![(id, tokens)], Depth::Stored)
+    }
+
+    /// Returns whether an unlink would remove a link.
+    pub(super) fn separates(&self, id: NamespaceId, unlink: &Unlink) -> Result<bool, Rejection> {
+        let web = self.web_of_unlink(id, &unlink.tokens);
+        let mut edges = web.edges.iter().filter(|edge| web.named.contains(&edge.from));
+        let has_own_link = edges.any(|edge| self.is_within(edge.namespace, id));
+        let is_one_person =
+            |member: &Id| web.named.iter().all(|other| web.people.is_used_by(*other, *member));
+        let why = if !has_own_link && self.namespaces.parent(id).is_some() {
+            "this namespace has not linked the identifiers; if a related namespace has, unlink \
+             them in the parent"
+        } else if unlink.together && web.named.len() > 1 && !web.named.iter().any(is_one_person) {
+            "only identifiers that are linked to each other can stay together"
+        } else {
+            return Ok(has_own_link);
+        };
+        Err(Rejection::LinkInvalid { why })
+    }
+
+    /// Returns the addresses that accounts on both sides of an unlink use, which their next order
+    /// would link again.
+    pub fn common_addresses(&self, id: NamespaceId, unlink: &Unlink) -> Vec<SubjectToken> {
+        let web = self.web_of_unlink(id, &unlink.tokens);
+        let is_common = |address: &Id| {
+            let edges = web.edges_of(*address).filter(|edge| edge.revision.is_some());
+            let accounts = edges.filter(|edge| edge.kind == Kind::Account);
+            let sides =
+                accounts.filter_map(|edge| Some(web.named.contains(&web.find(edge.to.token)?)));
+            web.people[*address].kind == Kind::Email
+                && [true, false].iter().all(|side| sides.clone().any(|found| found == *side))
+        };
+        let common = web.joined_person().into_iter().filter(is_common);
+        common.flat_map(|id| web.tokens(self, id)).map(|one| one.without_parent()).collect()
+    }
+}
+
+impl Apply<'_> {
+    /// Runs a removal of links or statements around `starts`. The opt-outs that others lose end
+    /// with the event `removed_by`, or are kept if there is none.
+    pub fn remove_around<T>(
+        &mut self,
+        starts: Starts,
+        removed_by: Option<EventId>,
+        remove: impl FnOnce(&mut Self) -> Result<T, Rejection>,
+    ) -> Result<T, Rejection> {
+        let state = &*self.state;
+        let before = removed_by.is_none().then(|| state.clone_for_reads());
+        // A list's ring from before feature level 20 falls apart into its remaining rows.
+        let mut rows = Vec::new();
+        if let Some((home, _)) = starts.first() {
+            let named = starts.iter().filter_map(|(id, tokens)| {
+                Some((state.namespaces.name(*id)?.clone(), tokens.clone()))
+            });
+            let rings = Graph::unshared(state, *home, &[], &named.collect::<Vec<_>>()).rings;
+            rows.extend(rings.iter().filter_map(|ring| state.link_rows(&ring.identifiers)));
+        }
+        let starts = state.with_neighbors(starts);
+        let first = self.events.len();
+        let removed = remove(self)?;
+        for rows in &mut rows {
+            rows.drop_undone_of_own_list(self.state);
+            self.regroup(rows, removed_by)?;
+        }
+        if let Some(before) = before {
+            self.keep(&before, &starts)?;
+        }
+        self.update_decisions(first);
+        let event = removed_by.unwrap_or(self.command.event_id);
+        self.announce(&starts, Cause { event, service: None })?;
+        Ok(removed)
+    }
+
+    /// Applies an approved unlink or mark. A shared identifier keeps its links, but passes nothing.
+    pub(super) fn separate(&mut self, unlink: &Unlink, event: Event) -> Reply {
+        let id = self.state.namespaces.id(&unlink.namespace)?;
+        let web = self.state.web_of_unlink(id, &unlink.tokens);
+        let tokens: Vec<_> = unlink.tokens.iter().map(SubjectToken::without_parent).collect();
+        let starts = vec![(id, tokens.clone()), (id, unlink.shared.clone())];
+        self.remove_around(starts, (!unlink.keep_opt_outs).then_some(event.id), |apply| {
+            let derivation = unlink.together.then_some(Derivation::Split);
+            let reply = apply.record_and_reply(Some(event))?;
+            if matches!(unlink.mark, None | Some(Mark::Placeholder)) {
+                apply.unlink_within(id, &web, &web.named, derivation)?;
+            }
+            if unlink.together {
+                // They may have been linked only through the others.
+                apply.record_ties(&Subject::new(id, &tokens))?;
+            }
+            if !unlink.shared.is_empty() {
+                let marked = apply.mark_event(&unlink.namespace, &unlink.shared, Mark::Shared);
+                apply.record(Event { id: apply.derived_id(), ..marked })?;
+            }
+            Ok(reply)
+        })
+    }
+
+    /// Removes the remaining links of identifiers in a namespace and its children.
+    pub(super) fn unlink_within(
+        &mut self,
+        within: NamespaceId,
+        web: &Web,
+        identifiers: &[Id],
+        derivation: Option<Derivation>,
+    ) -> Result<(), Rejection> {
+        let all: Vec<_> = identifiers.iter().flat_map(|id| web.spellings_of(*id)).collect();
+        for id in self.state.family(within) {
+            let state = &*self.state;
+            let starts = all.iter().map(|one| (one.namespace, vec![one.subject.without_parent()]));
+            let now = state.web_around(id, &starts.collect(), Depth::Stored);
+            let stays = |to: Id| now.named.contains(&to) || now.people[to].kind == Kind::Device;
+            let has_link = now.edges.iter().any(|edge| {
+                edge.namespace == id
+                    && now.named.contains(&edge.from)
+                    && !(derivation.is_some() && now.find(edge.to.token).is_some_and(stays))
+            });
+            if has_link && state.is_within(id, within) {
+                let own = all.iter().filter(|one| state.is_within(id, one.namespace));
+                let tokens = own.map(|one| one.subject.without_parent());
+                let tokens = tokens.filter(|one| state.has_links_in(id, one.token)).collect();
+                self.record_unlinked(id, tokens, derivation, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the links of a list's token that only undone imports have made.
+    pub fn untie_undone(&mut self, key: Key, undone_by: EventId) -> Result<(), Rejection> {
+        let (records, list) = (&self.state.records, key.namespace());
+        let Some((tied, info)) = records.tied(&key).zip(self.state.namespaces.list_info(list))
+        else {
+            return Ok(());
+        };
+        let undone = tied.ties.iter().filter(|tie| {
+            tie.imports().is_some_and(|imports| imports.are_all_undone(&info.undone))
+        });
+        let ends = undone
+            .filter_map(|tie| Some(records.tied(&tie.key(key))?.subject(tie.key(key).token())));
+        let ends: Vec<_> = ends.collect();
+        let own = tied.subject(key.token());
+        for others in ends.chunks(crate::limits::MAX_IDENTIFIERS) {
+            let tokens = [std::slice::from_ref(&own), others].concat();
+            self.record_unlinked(list, tokens, Some(Derivation::Undone), Some(undone_by))?;
+        }
+        Ok(())
+    }
+}

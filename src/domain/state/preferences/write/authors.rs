@@ -1,0 +1,125 @@
+//! Stores whose an opt-in is, and lets an account speak for its owner (rule 5).
+
+use super::fold::Update;
+use crate::decision::{Id, Kind, Role};
+use crate::state::preferences::people::web::{Edge, Web};
+use crate::state::preferences::store::record::{Companions, StatementKind};
+use crate::state::preferences::store::records::{Consent, Tied};
+use crate::state::preferences::{Key, Statement};
+use crate::state::{State, registry::NamespaceId};
+use crate::{Event, Rejection, SubjectToken, limits};
+
+impl State {
+    /// Runs after an event's opt-ins and links have been stored.
+    pub(super) fn fold_authors(
+        &mut self,
+        id: NamespaceId,
+        event: &Event,
+        tokens: &[SubjectToken],
+    ) -> Result<(), Rejection> {
+        let updates = Update::all(&self.registry, event)?;
+        let mut opt_ins: Vec<_> = updates.iter().map(Update::as_stated).collect();
+        opt_ins.retain(Statement::opts_in);
+        let ends = self.ends(id, tokens);
+        let persons = ends.iter().filter(|end| end.is_personal);
+        let mut authors: Vec<_> = persons.map(|end| end.tokens[0].token.bytes).collect();
+        let is_anonymous = authors.is_empty();
+        if is_anonymous {
+            authors.push(Consent::NOBODY);
+        }
+        for end in ends.iter().filter(|end| !end.is_personal) {
+            let holder = &end.tokens[0];
+            // Most devices and custom IDs never have a second user, or receive no message.
+            let is_tied = self.records.tied(&Key::new(id, holder.token)).is_some();
+            for mut record in opt_ins.iter().copied() {
+                let deciding = self.registry.deciding_type(record.purpose());
+                if end.kind == Kind::Phone
+                    || is_tied
+                        && (end.kind != Kind::Device || deciding == Some(&holder.identifier_type))
+                {
+                    record.set_companions(Companions::beside(tokens, holder));
+                    for &author in &authors {
+                        self.add_consent(
+                            id,
+                            holder,
+                            Consent { author, is_from_account: false, record },
+                        );
+                    }
+                }
+            }
+        }
+        let mut owners = ends.iter().filter(|end| end.kind <= Kind::Phone);
+        if let (Some(account), None) = (owners.next(), owners.next())
+            && account.kind == Kind::Account
+            && self.may_have_links(id, account.tokens)
+        {
+            self.speak_for_owner(id, account.tokens, &opt_ins);
+        }
+        Ok(())
+    }
+
+    fn speak_for_owner(
+        &mut self,
+        id: NamespaceId,
+        account: &[SubjectToken],
+        opt_ins: &[Statement],
+    ) {
+        let web = self.web(id, account);
+        let named = web.named[0];
+        if !web.people[named].is_personal() || web.people[named].is_household {
+            return;
+        }
+        for kind in [Kind::Email, Kind::Phone] {
+            let Some(latest) = web.latest(named, kind) else { continue };
+            let tokens = web.tokens(self, latest);
+            let is_own = web.people[latest].is_personal()
+                || web.people[latest].role == Role::Attached && web.is_exclusive(latest);
+            let Some(holder) = tokens.first().filter(|_| is_own) else { continue };
+            for &record in opt_ins {
+                let stored = self.records.get(&Key::new(id, holder.token));
+                let asked = stored.iter().filter(|one| one.kind() == StatementKind::Unconfirmed);
+                let overlaps =
+                    |one: &Statement| self.narrower(one.purpose(), record.purpose()).is_some();
+                if !asked.chain(stored.pending()).any(overlaps) {
+                    let author = account[0].token.bytes;
+                    self.add_consent(id, holder, Consent { author, is_from_account: true, record });
+                }
+            }
+        }
+    }
+
+    /// Stores a consent, unless the same author has a newer one.
+    fn add_consent(&mut self, id: NamespaceId, holder: &SubjectToken, new: Consent) {
+        let key = Key::new(id, holder.token);
+        let mut tied = self.records.tied(&key).cloned().unwrap_or_else(|| Tied::new(holder));
+        let slot = |one: &Consent| (one.author, one.is_from_account, one.record.purpose());
+        let mut all = tied.consents.into_vec();
+        all.retain(|old| {
+            slot(old) != slot(&new) || old.record.stated_at() > new.record.stated_at()
+        });
+        if all.iter().all(|old| slot(old) != slot(&new)) {
+            all.push(new);
+        }
+        all.drain(..all.len().saturating_sub(limits::MAX_AUTHORED_CONSENTS));
+        tied.consents = all.into();
+        self.records.set_tied(key, tied);
+    }
+}
+
+impl Web {
+    /// Returns the identifier of a kind that a request has last named with an account.
+    fn latest(&self, account: Id, kind: Kind) -> Option<Id> {
+        let linked = |edge: &Edge| {
+            self.find(edge.to.token).filter(|id| self.people.linked(account).any(|one| one == *id))
+        };
+        let edges = self.edges_of(account).filter(|edge| edge.kind == kind && !edge.is_imported);
+        let edges = edges.filter(|edge| linked(edge).is_some());
+        let rank = |edge: &&Edge| (edge.namespace == self.namespace, edge.revision);
+        let latest = edges.clone().max_by_key(rank)?;
+        // A ring does not record the order of its links.
+        let mut rivals = edges.filter(|edge| rank(edge) == rank(&latest));
+        let is_certain =
+            latest.revision.is_some() || rivals.all(|edge| linked(edge) == linked(latest));
+        if is_certain { linked(latest) } else { None }
+    }
+}
