@@ -52,22 +52,29 @@ impl<'a> Check<'a> {
         denies_by_default: &dyn Fn(Id) -> bool,
         suspended_by: &dyn Fn(&Denial<'_>) -> Option<EventId>,
     ) -> Finding<'a> {
-        let mut overridden = Vec::new();
-        for find in [Self::direct_denials, Self::denials_of_descendants] {
-            let mut denials = find(self, purpose);
+                let mut overridden = Vec::new();
+        let mut weightiest_of = |mut denials: Vec<Denial<'a>>| {
             denials.retain(|denial| {
                 let suspended = suspended_by(denial);
                 overridden.extend(suspended.map(|id| (denial.denied, id)));
                 suspended.is_none()
             });
-            if let Some(denial) = Self::weightiest(denials) {
-                return Finding::Denied(denial);
-            }
+            Self::weightiest(denials)
+        };
+        let mut found = weightiest_of(self.direct_denials(purpose));
+        if found.is_none_or(|one| matches!(one.choice.kind, ChoiceKind::Bounce | ChoiceKind::OptIn))
+        {
+            let of_part = weightiest_of(self.denials_of_descendants(purpose));
+            found = Self::weightiest(of_part.into_iter().chain(found));
         }
+        if let Some(denial) = found {
+            return Finding::Denied(denial);
+        }
+
         // An override gives no consent, and the opt-out has ended any earlier one.
+                let is_overridden = |id: Id| overridden.iter().any(|(denied, _)| *denied == id);
         let consent = |id: Id, is_required: bool| {
-            let is_overridden = overridden.iter().any(|(denied, _)| *denied == id);
-            if is_overridden { None } else { self.consent(id, purpose, is_required) }
+            if is_overridden(id) { None } else { self.consent(id, purpose, is_required) }
         };
         let mut lacking = None;
         let mut opted_in: Option<(Id, &Choice)> = None;
@@ -83,11 +90,14 @@ impl<'a> Check<'a> {
             let unconfirmed = unconfirmed.find(|one| self.registry.covers(one.purpose(), purpose));
             if let Some(unconfirmed) = unconfirmed
                 && consent(id, false).is_none()
-                && !self.is_covered_by_addresses(id, purpose, &|id| consent(id, false))
+                                && (is_overridden(id)
+                    || !self.is_covered_by_addresses(id, purpose, &|id| consent(id, false)))
             {
                 return Finding::Unconfirmed(id, unconfirmed);
             }
-            if is_required && !self.is_covered(id, purpose, &|id| consent(id, true)) {
+            if is_required
+                && (is_overridden(id) || !self.is_covered(id, purpose, &|id| consent(id, true)))
+            {
                 lacking = lacking.or(Some(id));
             }
         }

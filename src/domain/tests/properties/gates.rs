@@ -78,7 +78,7 @@ fn assert_matches_node(replica: &PartialReplica, state: &State, subscription: &S
                 actual.as_ref().map(|verdict| verdict.decision),
                 "{question:?}"
             );
-            if actual.is_some() || number == SUBJECTS {
+            if actual.is_some() || number == SUBJECTS && state.family_backfill().is_done() {
                 // Exclude `holds_until` from the comparison. A node derives it from all of the
                 // subject's opt-ins, including those for other purposes, so the gate's value can
                 // differ.

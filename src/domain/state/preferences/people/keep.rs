@@ -5,7 +5,7 @@ use std::slice::from_ref;
 use super::derived::{Derived, Source};
 use super::search::Depth;
 use super::web::{Starts, Web};
-use crate::decision::{Check, Choice, ChoiceKind, Id, Origin};
+use crate::decision::{Author, Check, Choice, ChoiceKind, Id, Origin};
 use crate::registry::PurposeId;
 use crate::state::{Key, State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, IdentifierType, Rejection, SubjectToken};
@@ -32,11 +32,13 @@ impl State {
             let now =
                 after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);
             let remaining = now.check(after, &now.named, after.log_time);
-            let is_lasting = |one: &Choice| one.key == Key::new(namespace, token.token);
+                        let own_key = Key::new(namespace, token.token);
+
             let mut kept: Vec<Source> = Vec::new();
             for &purpose in &purposes {
                 let remains = |lost: &Choice| {
                     let mut others = opt_outs(remaining, purpose).into_iter();
+                                        let is_lasting = |one: &Choice| one.key == own_key && one.purpose() == purpose;
                     others.any(|one| one.at == lost.at || one.at > lost.at && is_lasting(one))
                         || after.is_forgotten_since(namespace, token.token, lost.at)
                         || kept.iter().any(|one| {
@@ -48,8 +50,18 @@ impl State {
                 if let Some(lost) = lost.max_by_key(|one| (one.at, one.record.revision())) {
                     for part in self.wholly_denied(before, purpose, &purposes) {
                         let mut source = Source::of_choice(self, namespace, lost, part);
-                        source.from_parent = false;
-                        source.topic.is_part = lost.record.is_part();
+                                                // It stays anonymous only if the identifier had it in a relative.
+                        source.from_parent = lost.author == Author::Anonymous
+                            && web.people[id].choices.iter().any(|one| std::ptr::eq(one, lost));
+                        // An opt-in that left the opt-out in effect must not revoke its part.
+                        let mut opt_ins = web.people[id].choices_of(ChoiceKind::OptIn);
+                        source.topic.is_part = (part != lost.purpose() || lost.record.is_part())
+                            && !opt_ins.any(|one| {
+                                one.origin == Origin::Here
+                                    && one.at > lost.at
+                                    && before.is_valid(one, part)
+                            });
+
                         kept.push(source);
                     }
                 }

@@ -69,7 +69,7 @@ impl State {
 
     fn due_notices(&self, web: &Web, id: Id, cause: EventId) -> Due {
         let mut due = Due::default();
-        let matters = |one: &Choice| one.kind == ChoiceKind::OptOut || one.is_from_account();
+                let matters = |one: &Choice| is_refusal(one) || one.is_from_account();
         if web.notices.is_empty() && !web.people.choices().any(matters) {
             return due;
         }
@@ -87,7 +87,7 @@ impl State {
                 let actual = web.check(self, from_ref(&id), self.log_time);
                 let stored = view.notice_at(purpose).copied();
                 if let Some(Denial { choice, .. }) = newest_opt_out(actual, purpose) {
-                    if choice.kind == ChoiceKind::OptOut && view.misses(purpose, choice) {
+                    if view.misses(purpose, choice) {
                         let source = Source::of_choice(self, web.namespace, choice, purpose);
                         due.denied.set_always(web.namespace, &token, &source);
                         view.replace(purpose, Some(source.record));
@@ -126,9 +126,11 @@ fn view_key(web: &Web, token: &SubjectToken) -> Key {
 /// Returns the opt-out or erasure that denies a purpose itself.
 fn newest_opt_out(check: Check<'_>, purpose: PurposeId) -> Option<Denial<'_>> {
     let denials = check.direct_denials(purpose).into_iter();
-    Check::weightiest(
-        denials.filter(|one| matches!(one.choice.kind, ChoiceKind::OptOut | ChoiceKind::Erasure)),
-    )
+        Check::weightiest(denials.filter(|one| is_refusal(one.choice)))
+}
+
+fn is_refusal(choice: &Choice) -> bool {
+    matches!(choice.kind, ChoiceKind::OptOut | ChoiceKind::Erasure)
 }
 
 /// A token as its own events describe it.

@@ -22,12 +22,14 @@ impl State {
         let web = self.web_of_unlink(id, &unlink.tokens);
         let mut edges = web.edges.iter().filter(|edge| web.named.contains(&edge.from));
         let has_own_link = edges.any(|edge| self.is_within(edge.namespace, id));
-        let is_one_person =
-            |member: &Id| web.named.iter().all(|other| web.people.is_used_by(*other, *member));
+                let belongs = |one: Id, to: Id| {
+            one == to || web.people.is_used_by(one, to) || web.people.linked(to).any(|id| id == one)
+        };
+        let joins_all = |hub: Id| web.named.iter().all(|one| belongs(*one, hub));
         let why = if !has_own_link && self.namespaces.parent(id).is_some() {
             "this namespace has not linked the identifiers; if a related namespace has, unlink \
              them in the parent"
-        } else if unlink.together && web.named.len() > 1 && !web.named.iter().any(is_one_person) {
+        } else if unlink.together && !(0..web.people.identifiers.len()).any(joins_all) {
             "only identifiers that are linked to each other can stay together"
         } else {
             return Ok(has_own_link);

@@ -27,7 +27,7 @@ impl State {
             self.untie(partition, tokens, event.derivation == Some(Derivation::Split));
         }
         let is_approved = event.change_id.is_some() && event.derivation.is_none();
-        if is_approved && self.supports(Feature::DecidingTypes) {
+        if is_approved && self.supports(Feature::DecidingTypes) && !is_current {
             // The usual reason to unlink a number is that it has a new owner.
             self.note_reused_numbers(partition, tokens);
         }

@@ -6,7 +6,7 @@ use super::periods::{Period, PeriodKind, PeriodQuery};
 use super::statements::{DatedStatement, DatedStatements, Holder};
 use crate::decision::{Author, Check, Choice, ChoiceKind, Id, Origin};
 use crate::state::preferences::people::web::{Trust, Web};
-use crate::state::preferences::store::record::Layer;
+
 use crate::state::{Key, State};
 use crate::{Derivation, Event, EventId, Millis};
 
@@ -93,12 +93,15 @@ impl<'a> Timeline<'a> {
         let event = self.event(record.event_id());
         let named = event.into_iter().flat_map(Event::subjects);
         let mut named = named.filter_map(|one| web.find(one.token));
+                let names_person = event.is_some_and(|event| {
+            let tokens: Vec<_> = event.subjects().cloned().collect();
+            state.named_with_person(web.namespace, &tokens).contains(&dated.key.token())
+                || event.derivation.is_some() && !event.from_parent
+        });
         let author = match named.find(|other| *other != id && web.people[*other].is_personal()) {
             Some(other) => Author::Named(other),
-            None if record.layer() == Layer::Kept && record.companions().is_some() => {
-                Author::Unknown
-            }
-            None if record.companions().is_some() && !record.is_anonymous() => Author::Unknown,
+                        None if names_person => Author::Unknown,
+
             None => Author::Anonymous,
         };
         let kind = if record.opts_in() { ChoiceKind::OptIn } else { ChoiceKind::OptOut };

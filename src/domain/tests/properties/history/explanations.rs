@@ -194,7 +194,7 @@ fn placeholder_with_an_ended_consent_does_not_decide() {
     ]);
     let ids = vec![Email, WorkEmail];
     let check = Check { space: Company, ids, purpose: Purpose::Mail, region: None };
-    assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::AddressDecides));
+    assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::DefaultAllow));
 }
 
 #[test]

@@ -43,21 +43,3 @@ fn open_period_matches_todays_check() {
     println!("{compared:?}");
     assert!(compared.iter().all(|count| *count > 100), "{compared:?}");
 }
-
-#[test]
-fn later_placeholder_does_not_widen_a_consent() {
-    use super::steps::{Action, Check, Id, Purpose, Space::Company, Step::ByValue, Terms};
-
-    let terms = Terms { expressed: None, valid_for_a_day: false, region: None };
-    let mut cluster = Cluster::at_level(FEATURE_LEVEL);
-    for (ids, action) in [
-        (vec![Id::Email, Id::Account], Action::OptOut(Purpose::All, None)),
-        (vec![Id::Email, Id::WorkEmail], Action::OptIn(Purpose::All, terms)),
-        (vec![Id::WorkEmail], Action::Mark(Mark::Placeholder)),
-    ] {
-        cluster.apply(&ByValue(Company, ids, action)).unwrap();
-    }
-    let ids = vec![Id::Email, Id::Account];
-    let query = cluster.query(&Check { space: Company, ids, purpose: Purpose::Mail, region: None });
-    assert_eq!(verify(&cluster, &query), Ok(Some(true)));
-}

@@ -105,17 +105,23 @@ impl Model {
                 && ends.iter().any(|end| named.contains(end))
                 && !(together && ends.into_iter().any(is_device))
         };
-        let has_link = (before.links.iter())
-            .any(|link| is_affected(link.space(), link.ends.map(|end| before.resolve(end))));
-        let connected = view.connected(named[0], |token| !is_device(token));
-        if !has_link || together && !named.iter().all(|token| connected.contains(token)) {
+                let mut links = named.iter().flat_map(|token| view.links(*token));
+        let has_link = links.any(|(_, link)| before.is_within(link.space(), request.space));
+        let joins_all = |hub: Token| {
+            let members = [view.person(hub), vec![hub]].concat();
+            named.iter().all(|one| members.contains(one) || view.attached(&members).contains(one))
+        };
+        let mut hubs = named.iter().flat_map(|token| view.neighbors(*token).chain([*token]));
+        if !has_link || together && !hubs.any(joins_all) {
             return Err("LINK_INVALID");
         }
         self.delete_links(|space, ends| {
             is_affected(space, ends) && !(together && ends.iter().all(|end| named.contains(end)))
         });
         if together {
-            for address in connected.into_iter().filter(|token| token.id.kind() == Type::Email) {
+                        self.link(&before.without_placeholders(request), None);
+            let people = named.iter().flat_map(|token| view.person(*token));
+            for address in people.filter(|token| token.id.kind() == Type::Email) {
                 let accounts = view.neighbors(address).filter(|one| one.id.kind() == Type::Account);
                 let sides: Vec<_> = accounts.map(|account| named.contains(&account)).collect();
                 if sides.contains(&true) && sides.contains(&false) {

@@ -1,6 +1,6 @@
 //! Rules 4, 6 and 7: the opt-outs that deny one purpose in a check.
 
-use super::super::steps::{FAMILY_PURPOSE, GPC_PURPOSE, Id, Purpose, Type};
+use super::super::steps::{FAMILY_PURPOSE, GPC_PURPOSE, Purpose, Type};
 use super::view::{CROWD_LIMIT, View};
 use super::{Kind, Statement, Token};
 
@@ -72,7 +72,7 @@ impl<'a> Evaluation<'a> {
         }
         for holder in self.view.attached(person).into_iter().filter(|one| self.passes_back(*one)) {
             found.extend(self.held_by(holder).filter(|opt_out| {
-                is_anonymous(opt_out)
+                opt_out.is_anonymous
                     && !self.revoking(holder, opt_out).any(|opt_in| {
                         opt_in.is_anonymous || self.names_one_of(opt_in, holder, person)
                     })
@@ -104,7 +104,7 @@ impl<'a> Evaluation<'a> {
             || matches!(token.id.kind(), Type::Device | Type::Custom)
             || self.addresses.contains(&token);
         self.held_by(token)
-            .filter(|opt_out| always_counts || is_anonymous(opt_out))
+            .filter(|opt_out| always_counts || opt_out.is_anonymous)
             .filter(|opt_out| !self.is_revoked(token, opt_out))
             .collect()
     }
@@ -140,7 +140,7 @@ impl<'a> Evaluation<'a> {
         for holder in self.view.neighbors(token) {
             if !self.view.is_personal(holder) && self.passes_back(holder) {
                 found.extend(self.held_by(holder).filter(|opt_out| {
-                    is_anonymous(opt_out)
+                    opt_out.is_anonymous
                         && !self.is_revoked(holder, opt_out)
                         && self.takes(token, opt_out)
                 }));
@@ -181,8 +181,9 @@ impl<'a> Evaluation<'a> {
             }
         };
         self.tokens.iter().filter(is_recipient).all(|&recipient| {
-            self.revoking(recipient, denial).any(|opt_in| {
-                (denial.kind.opts_out() || self.is_consent(opt_in))
+                        self.opt_ins_against(recipient, denial).any(|opt_in| {
+                let replaces = self.is_consent(opt_in) && opt_in.at > denial.at;
+                (if denial.kind.opts_out() { opt_in.revokes(denial) } else { replaces })
                     && opt_in.may_count_for(denied)
                     && self.is_by_person(opt_in, recipient)
             })
@@ -270,7 +271,4 @@ impl<'a> Evaluation<'a> {
     }
 }
 
-/// A ten-digit hash belongs to nobody, so even its kept opt-outs are anonymous.
-pub fn is_anonymous(opt_out: &Statement) -> bool {
-    opt_out.is_anonymous || opt_out.holder.id == Id::Digits
-}
+

@@ -126,6 +126,9 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
     }
     let before = |purpose| Evaluation::new(earlier, &[old], purpose);
     let after = |purpose| Evaluation::new(current, &[new], purpose);
+        let stays_allowed = |part, opt_out: &Statement| {
+        before(part).consents(old).any(|own| own.kind == Kind::OptIn && own.revokes(opt_out))
+    };
     let mut kept: Vec<Statement> = Vec::new();
     for purpose in NONESSENTIAL {
         for opt_out in before(purpose).opt_outs(old) {
@@ -135,10 +138,14 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
             let parts = || NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
             if !kept.iter().any(|one| one.at == opt_out.at && one.purpose.covers(purpose))
                 && parts().any(|part| denied(part) && !remains(part))
-                && parts().all(|part| denied(part) || before(part).is_revoked(old, opt_out))
+                                && parts().all(|part| denied(part) || stays_allowed(part, opt_out))
             {
-                let part =
-                    Statement::new(earlier.space, holder, Kind::KeptPart, purpose, opt_out.at);
+                let had_it = |one: &Token| *one == earlier.resolve(opt_out.holder);
+                let part = Statement {
+                    is_anonymous: opt_out.is_anonymous
+                        && (had_it(&old) || earlier.hashes(old).iter().any(had_it)),
+                    ..Statement::new(earlier.space, holder, Kind::KeptPart, purpose, opt_out.at)
+                };
                 // An opt-in to an ancestor that left the opt-out in effect must not revoke its part.
                 let is_part = (purpose != opt_out.purpose || opt_out.kind == Kind::KeptPart)
                     && !before(purpose).is_revoked(old, &part);
@@ -153,7 +160,9 @@ impl View<'_> {
     /// Returns the personal identifiers of the named people, and the numbers and custom IDs that
     /// nobody else uses. A named number or custom ID stands for its only user.
     fn erased_with(&self, named: &[Token]) -> Vec<Token> {
-        let is_erasable = |token: &Token| matches!(token.id.kind(), Type::Phone | Type::Custom);
+        let is_erasable = |token: &Token| {
+            matches!(token.id.kind(), Type::Phone | Type::Custom) && !self.is_marked_shared(*token)
+        };
         let mut people: Vec<_> = named.iter().flat_map(|token| self.person(*token)).collect();
         if people.is_empty() {
             for token in named.iter().filter(|token| is_erasable(token)) {

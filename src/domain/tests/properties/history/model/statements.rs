@@ -1,7 +1,7 @@
 //! Rules 1 and 5: opt-outs, signals and opt-ins.
 
 use super::super::steps::{GPC_PURPOSE, Outcome, Purpose, Region, Terms, Type};
-use super::opt_outs::{Evaluation, is_anonymous};
+use super::opt_outs::Evaluation;
 use super::view::View;
 use super::{Kind, Model, Request, Statement, Token};
 use crate::fixtures::DAY;
@@ -190,7 +190,7 @@ impl View<'_> {
                 found.extend(alone.of_person(token));
             } else {
                 let own = alone.of_attached(token).into_iter();
-                found.extend(own.filter(|opt_out| !names_person || is_anonymous(opt_out)));
+                found.extend(own.filter(|opt_out| !names_person || opt_out.is_anonymous));
                 if !names_person && self.users(token).len() == 1 {
                     found.extend(alone.of_users(token));
                 }
