@@ -52,7 +52,7 @@ impl<'a> Check<'a> {
         denies_by_default: &dyn Fn(Id) -> bool,
         suspended_by: &dyn Fn(&Denial<'_>) -> Option<EventId>,
     ) -> Finding<'a> {
-                let mut overridden = Vec::new();
+        let mut overridden = Vec::new();
         let mut weightiest_of = |mut denials: Vec<Denial<'a>>| {
             denials.retain(|denial| {
                 let suspended = suspended_by(denial);
@@ -72,7 +72,7 @@ impl<'a> Check<'a> {
         }
 
         // An override gives no consent, and the opt-out has ended any earlier one.
-                let is_overridden = |id: Id| overridden.iter().any(|(denied, _)| *denied == id);
+        let is_overridden = |id: Id| overridden.iter().any(|(denied, _)| *denied == id);
         let consent = |id: Id, is_required: bool| {
             if is_overridden(id) { None } else { self.consent(id, purpose, is_required) }
         };
@@ -90,7 +90,7 @@ impl<'a> Check<'a> {
             let unconfirmed = unconfirmed.find(|one| self.registry.covers(one.purpose(), purpose));
             if let Some(unconfirmed) = unconfirmed
                 && consent(id, false).is_none()
-                                && (is_overridden(id)
+                && (is_overridden(id)
                     || !self.is_covered_by_addresses(id, purpose, &|id| consent(id, false)))
             {
                 return Finding::Unconfirmed(id, unconfirmed);

@@ -124,10 +124,13 @@ impl Choice {
         let revision = self.record.revision();
         let is_same_request =
             revision == other.record.revision() && other.at == other.record.stated_at();
-        // Only the log can order two requests that arrived in the same millisecond.
+        // Only the log can order two requests that arrived in the same millisecond. A kept opt-out
+        // has lost its place in the log, so the narrower choice wins, as in one request.
+        let is_narrower =
+            other.record.is_kept() && (other.record.is_part() || other.purpose() != self.purpose());
         let arrived_later = self.at == other.at
             && self.at >= self.record.event_id().timestamp()
-            && revision > other.record.revision();
+            && (revision > other.record.revision() || is_narrower);
         self.at > other.at || is_same_request || arrived_later
     }
 

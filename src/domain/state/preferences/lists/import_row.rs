@@ -24,7 +24,8 @@ impl Apply<'_> {
         let parent = self.state.namespaces.id(row.namespace)?;
         // The other children inherit the row. Below feature level 20, that excludes a bounce.
         let local = self.state.local_subjects(&row.subject());
-        let needs_entry = |id| row.is_bounce && !is_current || local.iter().any(|one| one.partition == id);
+        let needs_entry =
+            |id| row.is_bounce && !is_current || local.iter().any(|one| one.partition == id);
         for (child, tokens) in row.children {
             if self.state.child(parent, child).is_some_and(needs_entry) {
                 self.apply_in_child(row, child, tokens, Self::apply_list_row)?;

@@ -7,6 +7,7 @@ use super::search::Depth;
 use super::web::{Starts, Web};
 use crate::decision::{Author, Check, Choice, ChoiceKind, Id, Origin};
 use crate::registry::PurposeId;
+
 use crate::state::{Key, State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, IdentifierType, Rejection, SubjectToken};
 
@@ -32,13 +33,20 @@ impl State {
             let now =
                 after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);
             let remaining = now.check(after, &now.named, after.log_time);
-                        let own_key = Key::new(namespace, token.token);
+            let own_key = Key::new(namespace, token.token);
 
             let mut kept: Vec<Source> = Vec::new();
             for &purpose in &purposes {
                 let remains = |lost: &Choice| {
                     let mut others = opt_outs(remaining, purpose).into_iter();
-                                        let is_lasting = |one: &Choice| one.key == own_key && one.purpose() == purpose;
+                    let is_lasting = |one: &Choice| {
+                        let is_parents = one.origin == Origin::Parent
+                            && lost.origin != Origin::Here
+                            && one.record.is_kept()
+                            && now.find(one.key.token()) == now.named.first().copied();
+                        (one.key == own_key || is_parents) && one.purpose() == purpose
+                    };
+
                     others.any(|one| one.at == lost.at || one.at > lost.at && is_lasting(one))
                         || after.is_forgotten_since(namespace, token.token, lost.at)
                         || kept.iter().any(|one| {
@@ -48,9 +56,9 @@ impl State {
                 };
                 let lost = opt_outs(before, purpose).into_iter().filter(|one| !remains(one));
                 if let Some(lost) = lost.max_by_key(|one| (one.at, one.record.revision())) {
-                    for part in self.wholly_denied(before, purpose, &purposes) {
+                    for part in self.wholly_denied(before, lost, purpose, &purposes) {
                         let mut source = Source::of_choice(self, namespace, lost, part);
-                                                // It stays anonymous only if the identifier had it in a relative.
+                        // It stays anonymous only if the identifier had it in a relative.
                         source.from_parent = lost.author == Author::Anonymous
                             && web.people[id].choices.iter().any(|one| std::ptr::eq(one, lost));
                         // An opt-in that left the opt-out in effect must not revoke its part.
@@ -74,6 +82,7 @@ impl State {
     fn wholly_denied(
         &self,
         check: Check<'_>,
+        lost: &Choice,
         purpose: PurposeId,
         all: &[PurposeId],
     ) -> Vec<PurposeId> {
@@ -81,10 +90,14 @@ impl State {
         let has_own_opt_in = |part: PurposeId| {
             let mut own = check.people[check.named[0]].choices_of(ChoiceKind::OptIn);
             own.any(|one| {
-                one.origin == Origin::Here && !one.is_from_account() && one.purpose() == part
+                one.origin == Origin::Here
+                    && !one.is_from_account()
+                    && one.purpose() == part
+                    && one.is_newer_than(lost)
             })
         };
-        let is_allowed = |part: &PurposeId| opt_outs(check, *part).is_empty();
+        let is_allowed =
+            |part: &PurposeId| opt_outs(check, *part).iter().all(|one| one.at != lost.at);
         let mut below = all.iter().filter(|part| registry.is_descendant(**part, purpose));
         if !below.any(|part| is_allowed(part) && !has_own_opt_in(*part)) {
             return vec![purpose];
@@ -93,7 +106,7 @@ impl State {
             registry.path(*child).nth(1) == Some(purpose) && !registry.is_essential(*child)
         });
         let denied = children.filter(|child| !is_allowed(child));
-        denied.flat_map(|child| self.wholly_denied(check, child, all)).collect()
+        denied.flat_map(|child| self.wholly_denied(check, lost, child, all)).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::notices::Cause;
 use super::person::Subject;
-use super::web::{Starts, Web};
+use super::web::{Edge, Starts, Web};
 use crate::decision::{Id, Kind};
 use crate::state::preferences::Key;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
@@ -151,7 +151,8 @@ impl Apply<'_> {
         let excess = old.len() - limits::MAX_IDENTIFIERS;
         old.retain(|one| !web.named.contains(one));
         old.sort_by_key(|one| {
-            let last_named = web.edges_of(*one).map(|edge| edge.revision).max();
+            let is_end = |edge: &&Edge| edge.from == *one || web.find(edge.to.token) == Some(*one);
+            let last_named = web.edges.iter().filter(is_end).map(|edge| edge.revision).max();
             (web.people[*one].kind <= Kind::Email, last_named)
         });
         old.truncate(excess);
@@ -180,6 +181,12 @@ impl Apply<'_> {
                 return Err(Rejection::LinkInvalid { why }.at_identifier(index, name));
             }
         }
+        let ends = state.ends(id, &link.tokens);
+        if ends.len() > 1 && ends.iter().all(|end| end.kind == Kind::Device && !end.is_personal) {
+            let why = "devices are not linked to each other; link each to the person's account";
+            return Err(Rejection::LinkInvalid { why });
+        }
+        drop(ends);
         let subject = Subject { children: &link.children, ..Subject::new(id, &link.tokens) };
         let (first, joined_accounts) =
             self.write_about(&subject, true, |apply| Ok(apply.events.len()))?;

@@ -69,7 +69,7 @@ impl State {
 
     fn due_notices(&self, web: &Web, id: Id, cause: EventId) -> Due {
         let mut due = Due::default();
-                let matters = |one: &Choice| is_refusal(one) || one.is_from_account();
+        let matters = |one: &Choice| is_refusal(one) || one.is_from_account();
         if web.notices.is_empty() && !web.people.choices().any(matters) {
             return due;
         }
@@ -126,7 +126,7 @@ fn view_key(web: &Web, token: &SubjectToken) -> Key {
 /// Returns the opt-out or erasure that denies a purpose itself.
 fn newest_opt_out(check: Check<'_>, purpose: PurposeId) -> Option<Denial<'_>> {
     let denials = check.direct_denials(purpose).into_iter();
-        Check::weightiest(denials.filter(|one| is_refusal(one.choice)))
+    Check::weightiest(denials.filter(|one| is_refusal(one.choice)))
 }
 
 fn is_refusal(choice: &Choice) -> bool {

@@ -356,20 +356,34 @@ impl<'s> Search<'s> {
         }
     }
 
-    /// Adds the hash of a number's last ten digits, if it is from the namespace's country.
+    /// Adds the hash of a number's last ten digits, if it is from the namespace's country. If it is
+    /// from the parent's, only the parent's statements about the hash count.
     fn spell_last_digits(&mut self, index: usize) {
         let Spelling { identifier, ref subject, namespace, .. } = self.web.spellings[index];
         let (state, token) = (self.state, subject.token);
-        let country = state.namespaces.phone_country(self.web.namespace);
-        let code = country.map_or(Some(1), calling_codes::of_country);
-        if let Some(digits) = state.pointer(namespace, token, PointerKind::SuffixToken)
-            && state.records.numbers(digits).any(|number| {
+        let Some(digits) = state.pointer(namespace, token, PointerKind::SuffixToken) else {
+            return;
+        };
+        let is_from_country_of = |id: NamespaceId| {
+            let code =
+                state.namespaces.phone_country(id).map_or(Some(1), calling_codes::of_country);
+            state.records.numbers(digits).any(|number| {
                 number.token == token.bytes
                     && (number.calling_code == 0 || Some(number.calling_code) == code)
             })
-        {
+        };
+        if is_from_country_of(self.web.namespace) {
             let digits = SubjectToken::new(IdentifierType::PHONE, digits);
             self.spell(identifier, &digits, namespace, Trust::Ambiguous);
+        } else if is_from_country_of(self.root) {
+            for (partition, stored) in self.records.of_token(digits) {
+                if let Some((owner, origin @ Origin::Parent)) = self.locate(partition) {
+                    let place = (Key::new(partition, digits), owner, origin);
+                    stored
+                        .iter()
+                        .for_each(|one| self.add(identifier, place, one, Trust::Ambiguous));
+                }
+            }
         }
     }
 

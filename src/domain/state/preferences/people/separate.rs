@@ -22,7 +22,7 @@ impl State {
         let web = self.web_of_unlink(id, &unlink.tokens);
         let mut edges = web.edges.iter().filter(|edge| web.named.contains(&edge.from));
         let has_own_link = edges.any(|edge| self.is_within(edge.namespace, id));
-                let belongs = |one: Id, to: Id| {
+        let belongs = |one: Id, to: Id| {
             one == to || web.people.is_used_by(one, to) || web.people.linked(to).any(|id| id == one)
         };
         let joins_all = |hub: Id| web.named.iter().all(|one| belongs(*one, hub));

@@ -161,6 +161,7 @@ impl Search<'_> {
                     }
                     ChoiceKind::OptIn
                         if choice.author == Author::Unknown
+                            && choice.record.companions().is_some()
                             && web.people[id].kind != Kind::Device
                             && !self.has_stored_author(id, &choice.record)
                             && let Some(member) = in_ring =>

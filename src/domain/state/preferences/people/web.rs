@@ -126,11 +126,18 @@ impl Web {
     /// parent's token until it knows its own.
     pub fn tokens(&self, state: &State, id: Id) -> Vec<SubjectToken> {
         let here = self.namespace;
+        // Watchers do not recognize a sibling's token.
+        let is_siblings = |shared: Token, own: Token| {
+            let family = state.family(here).into_iter().skip(1);
+            family
+                .filter(|id| *id != here)
+                .any(|id| state.child_tokens(id, shared).any(|t| t == own))
+        };
         let is_used = |one: &&Spelling| {
             let token = one.subject.token;
             one.namespace == here
                 || Some(one.namespace) == state.namespaces.parent(here)
-                    && (state.child_tokens(here, token).next().is_none()
+                    && (state.child_tokens(here, token).all(|own| is_siblings(token, own))
                         || state.last_revision_at(here, &token) > 0)
         };
         let used = self.spellings_of(id).filter(is_used);

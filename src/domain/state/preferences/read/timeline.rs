@@ -93,14 +93,14 @@ impl<'a> Timeline<'a> {
         let event = self.event(record.event_id());
         let named = event.into_iter().flat_map(Event::subjects);
         let mut named = named.filter_map(|one| web.find(one.token));
-                let names_person = event.is_some_and(|event| {
+        let names_person = event.is_some_and(|event| {
             let tokens: Vec<_> = event.subjects().cloned().collect();
             state.named_with_person(web.namespace, &tokens).contains(&dated.key.token())
                 || event.derivation.is_some() && !event.from_parent
         });
         let author = match named.find(|other| *other != id && web.people[*other].is_personal()) {
             Some(other) => Author::Named(other),
-                        None if names_person => Author::Unknown,
+            None if names_person => Author::Unknown,
 
             None => Author::Anonymous,
         };

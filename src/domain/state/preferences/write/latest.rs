@@ -1,10 +1,11 @@
 //! Applies a preference change from feature level 20, at which every choice keeps its own date.
 
 use super::change::SubjectChange;
-use crate::decision::{Choice, ChoiceKind, Origin};
+use crate::decision::{Choice, ChoiceKind};
 use crate::registry::PurposeId;
-use crate::state::preferences::people::web::Web;
+use crate::state::preferences::people::{person::Subject, search::Depth, web::Web};
 use crate::state::preferences::store::record::{Key, Record, Statement, StatementKind};
+use crate::state::preferences::store::records::StatementSet;
 use crate::state::{State, apply::Apply};
 use crate::{
     CommandOutcome, Feature, Millis, Recorded, Rejection, Reply, SetPreference, Signal,
@@ -40,7 +41,9 @@ impl State {
                     {
                         false
                     }
-                    StatementKind::OptOut if !change.is_backdated => {
+                    StatementKind::OptOut
+                        if !change.is_backdated && change.import_time().is_none() =>
+                    {
                         !self.has_opted_in_since(&web, &record)
                     }
                     _ => true,
@@ -61,6 +64,11 @@ impl State {
     ) -> Option<Statement> {
         let (registry, key) = (&*self.registry, Key::new(change.namespace_id, subject.token));
         let own = self.records.get(&key);
+        if change.import_time().is_some()
+            && !own.accepts(registry, purpose, kind, change.import_time())
+        {
+            return own.at(purpose).copied();
+        }
         let latest = own.at(purpose).filter(|record| self.is_recent(record));
         let found = match kind {
             StatementKind::SignalOptOut => own.signal_at(purpose).filter(|record| {
@@ -123,11 +131,18 @@ impl State {
         opt_ins.any(|one| is_later(one) && self.registry.answers(one.purpose(), opt_out.purpose()))
     }
 
-    /// Returns the opt-ins of the people in a write.
-    pub fn opt_ins_around(&self, web: &Web) -> impl Iterator<Item = Statement> {
+    /// Returns the opt-ins that the people in a write have in its namespace and in the children.
+    pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> StatementSet {
+        if !self.supports(Feature::LatestWish) {
+            return self.opt_ins_in_ring(subject);
+        }
+        let id = self.namespaces.owner(subject.partition);
+        let web = self.web_around(id, &self.starts(subject), Depth::Stored);
         let persons = web.named.iter().flat_map(|id| web.person(*id, |one| web.is_exclusive(one)));
-        let opt_ins = persons.flat_map(|id| web.people[id].choices_of(ChoiceKind::OptIn));
-        opt_ins.filter(|one| one.origin == Origin::Here).map(|one| one.record)
+        let tokens = persons.flat_map(|id| web.spellings_of(id)).map(|one| one.subject.token);
+        let stored = tokens.flat_map(|token| self.records.of_token(token));
+        let own = stored.filter(|(partition, _)| self.is_within(*partition, id));
+        own.flat_map(|(_, records)| records.iter()).copied().filter(Statement::opts_in).collect()
     }
 }
 

@@ -121,7 +121,8 @@ impl State {
 
     /// Returns whether the sender of a request could not have known about an opt-out.
     fn is_unseen(&self, opt_out: &Choice, seen: SeenHistory) -> bool {
-        let is_repeat = opt_out.at > opt_out.record.stated_at();
+        let is_entry = self.namespaces.list_info(opt_out.key.namespace()).is_some();
+        let is_repeat = !is_entry && opt_out.record.repeated_at() == opt_out.at;
         self.repeats_tracked_since >= seen.before
             || opt_out.at >= seen.before && (is_repeat || !seen.all_events)
     }

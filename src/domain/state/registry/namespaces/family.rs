@@ -124,7 +124,7 @@ impl State {
         if self.supports(Feature::LatestWish) {
             let kinds = [EventKind::OptOut, EventKind::Preferences, EventKind::Repeated];
             return !event.tokens.is_empty()
-                                && !event.is_bounce()
+                && !event.is_bounce()
                 && (kinds.contains(&event.kind)
                     || event.derivation == Some(crate::Derivation::Lifted));
         }

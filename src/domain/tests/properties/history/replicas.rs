@@ -158,9 +158,10 @@ fn is_unwatched(step: &Step) -> bool {
     match step {
         Step::ByValue(.., action) | Step::ByToken(.., action) => match action {
             Action::OptIn(_, terms) => terms.valid_for_a_day,
-                        // A bounce has no notice in a child.
+            // A bounce has no notice in a child.
             Action::Import(list, ..) | Action::Append(list, ..) | Action::AppendIfNew(list, ..) => {
-                *list == steps::List::Bounces && matches!(step.request(), Some((Space::Company, ..)))
+                *list == steps::List::Bounces
+                    && matches!(step.request(), Some((Space::Company, ..)))
             }
             action => matches!(action, Action::AskToConfirm(_)),
         },

@@ -1,5 +1,4 @@
-//! Devices that inherit opt-outs in one direction. See "A device inherits, and passes nothing back"
-//! in `docs/design/decisions.md`.
+//! Devices that inherit opt-outs in one direction.
 //!
 //! A device is *attached* to each identifier with which a write has named it, its *owners*.
 

@@ -1,5 +1,4 @@
-//! Lets the consent of a person's earlier address stand in for their new one. See "A new address
-//! keeps a resubscription" in `docs/design/decisions.md`.
+//! Lets the consent of a person's earlier address stand in for their new one.
 
 use super::last_word::{Checked, Consent, OWNERS};
 use super::merge::{MergedRecords, RecordView};

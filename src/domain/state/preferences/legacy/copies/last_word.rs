@@ -1,5 +1,4 @@
 //! Extends the consent of the address that receives a message to the other identifiers in a check.
-//! See "The address has the last word" in `docs/design/decisions.md`.
 
 use super::merge::{MergedRecords, MergedSubject, RecordView};
 use super::precedence::Denial;

@@ -1,5 +1,4 @@
-//! Determines the opt-outs that each identifier inherits. See "Inherited opt-outs" in
-//! `docs/design/decisions.md`.
+//! Determines the opt-outs that each identifier inherits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,12 +105,10 @@ impl State {
     }
 
     /// Returns the opt-ins of a subject and of its linked identifiers, in arbitrary order.
-    pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> StatementSet {
+    pub fn opt_ins_in_ring(&self, subject: &Subject<'_>) -> StatementSet {
         let id = self.namespaces.owner(subject.partition);
         let tokens = subject.tokens;
-        if self.supports(crate::Feature::LatestWish) {
-            return self.opt_ins_around(&self.web(id, tokens)).collect();
-        }
+
         if !self.may_inherit(id, tokens) {
             let own =
                 tokens.iter().flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());

@@ -229,6 +229,10 @@ impl Statement {
         self.kind == StatementKind::Bounce
     }
 
+    pub fn is_kept(&self) -> bool {
+        self.layer() == Layer::Kept
+    }
+
     pub(crate) fn selector(&self) -> Selector {
         Selector {
             purpose: self.purpose(),

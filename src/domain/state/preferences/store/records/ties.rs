@@ -219,6 +219,9 @@ impl Records {
         for row in rows {
             let (key, tied) =
                 Tied::from_row(row).ok_or(DecodeError::Damaged("a row of links is malformed"))?;
+            if self.tied(&key).is_some() {
+                return Err(DecodeError::Damaged("a token has two rows of links"));
+            }
             self.set_tied(key, tied);
         }
         Ok(())

@@ -105,7 +105,7 @@ impl Model {
                 && ends.iter().any(|end| named.contains(end))
                 && !(together && ends.into_iter().any(is_device))
         };
-                let mut links = named.iter().flat_map(|token| view.links(*token));
+        let mut links = named.iter().flat_map(|token| view.links(*token));
         let has_link = links.any(|(_, link)| before.is_within(link.space(), request.space));
         let joins_all = |hub: Token| {
             let members = [view.person(hub), vec![hub]].concat();
@@ -119,7 +119,7 @@ impl Model {
             is_affected(space, ends) && !(together && ends.iter().all(|end| named.contains(end)))
         });
         if together {
-                        self.link(&before.without_placeholders(request), None);
+            self.link(&before.without_placeholders(request), None);
             let people = named.iter().flat_map(|token| view.person(*token));
             for address in people.filter(|token| token.id.kind() == Type::Email) {
                 let accounts = view.neighbors(address).filter(|one| one.id.kind() == Type::Account);

@@ -181,7 +181,7 @@ impl<'a> Evaluation<'a> {
             }
         };
         self.tokens.iter().filter(is_recipient).all(|&recipient| {
-                        self.opt_ins_against(recipient, denial).any(|opt_in| {
+            self.opt_ins_against(recipient, denial).any(|opt_in| {
                 let replaces = self.is_consent(opt_in) && opt_in.at > denial.at;
                 (if denial.kind.opts_out() { opt_in.revokes(denial) } else { replaces })
                     && opt_in.may_count_for(denied)
@@ -270,5 +270,3 @@ impl<'a> Evaluation<'a> {
         self.revoking(holder, opt_out).next().is_some()
     }
 }
-
-

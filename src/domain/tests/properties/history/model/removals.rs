@@ -126,7 +126,7 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
     }
     let before = |purpose| Evaluation::new(earlier, &[old], purpose);
     let after = |purpose| Evaluation::new(current, &[new], purpose);
-        let stays_allowed = |part, opt_out: &Statement| {
+    let stays_allowed = |part, opt_out: &Statement| {
         before(part).consents(old).any(|own| own.kind == Kind::OptIn && own.revokes(opt_out))
     };
     let mut kept: Vec<Statement> = Vec::new();
@@ -138,7 +138,7 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
             let parts = || NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
             if !kept.iter().any(|one| one.at == opt_out.at && one.purpose.covers(purpose))
                 && parts().any(|part| denied(part) && !remains(part))
-                                && parts().all(|part| denied(part) || stays_allowed(part, opt_out))
+                && parts().all(|part| denied(part) || stays_allowed(part, opt_out))
             {
                 let had_it = |one: &Token| *one == earlier.resolve(opt_out.holder);
                 let part = Statement {
