@@ -173,7 +173,7 @@ impl Api {
                 statement.set_signal(event.signal());
                 statement.set_channel(event.channel());
                 statement.service.clone_from(&event.service);
-                if event.channel.is_some() {
+                if event.channel.is_some() && !event.is_backdated {
                     statement.requested_at = event.expressed_at;
                 }
             }
