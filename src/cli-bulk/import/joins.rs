@@ -34,7 +34,9 @@ impl AccountJoins {
         }
         let new = self.people.len();
         let (mut known, mut has_account, mut is_account_known) = (Vec::new(), false, false);
-        for identifier in identifiers.iter().filter(|one| one.r#type != "device") {
+        // Numbers and devices join nobody. A custom type can, if it is one of the linked types.
+        let can_join = |one: &&Identifier| !matches!(&*one.r#type, "phone" | "device" | "ctv");
+        for identifier in identifiers.iter().filter(can_join) {
             let person = *self.identifiers.entry(self.hash(identifier)).or_insert(new);
             let is_account = identifier.r#type == "account";
             has_account |= is_account;

@@ -46,7 +46,7 @@ pub struct LinkFileArgs {
     #[arg(long, value_name = "FILE", requires = "file", conflicts_with = "SubjectArgs")]
     mapping: Option<PathBuf>,
 
-    /// Show the columns, the unusable rows and the accounts that share an identifier in the file,
+    /// Show the columns, the unusable rows and the accounts that share an address in the file,
     /// and link nothing
     #[arg(long, requires = "file", conflicts_with = "SubjectArgs")]
     dry_run: bool,
@@ -103,7 +103,7 @@ impl LinkFileArgs {
                 if let Some(earlier) = earlier {
                     result.join = Some(format!(
                         "may join another account with that of line {earlier}; remove an address \
-                         or number that different people share"
+                         that different people share"
                     ));
                 }
                 result

@@ -413,17 +413,18 @@ fn example_suppression_list_imports_completely() {
 }
 
 #[test]
-fn dry_run_of_links_warns_of_accounts_that_share_an_identifier() {
+fn dry_run_of_links_warns_of_accounts_that_share_an_address() {
     let node = Fake::start();
     let list = Csv::new(
         "email,phone,account\nada@example.com,2025550143,\nADA@example.com,,4711\n\
-         ada@example.com,,4711\nbob@example.com,2025550143,4712\neve@example.com,,4713\n",
+         ada@example.com,,4711\nbob@example.com,2025550143,4712\neve@example.com,,4713\n\
+         EVE@example.com,,4714\n",
     );
     let path = list.dir.path().join("list.csv");
     let flags = "--column account=account --region US --dry-run";
     let line = format!("identifiers link --file {} {flags}", path.display());
     let notes = stderr(&run(&node, &line));
-    assert_contains(&notes, &["line 5 may join another account with that of line 3"]);
+    assert_contains(&notes, &["line 7 may join another account with that of line 6"]);
     assert_eq!(json(&run(&node, &format!("{line} -o json")).stdout)["joined_accounts"], 1);
 }
 
