@@ -108,8 +108,8 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
                 }
             };
         }
-        // Linking copies existing opt-outs to the linked identifiers. Those opt-outs can be for any
-        // purpose, so require a grant for all purposes.
+        // Existing opt-outs follow a new link. They can be for any purpose, so require a grant for
+        // all purposes.
         Body::LinkIdentifiers(link) => {
             Requirement::within(OptOut, &link.namespace, AccessScope::All)
         }

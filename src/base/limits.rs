@@ -19,10 +19,8 @@ pub const MAX_IDENTIFIER_TYPE_BYTES: usize = 32;
 pub const MAX_PHONE_DIGITS: usize = 15;
 /// Maximum number of identifiers for one subject in a request. Error: `TOO_MANY_IDENTIFIERS`.
 pub const MAX_IDENTIFIERS: usize = 16;
-/// Maximum number of subject tokens linked to one person. Each identifier can have several tokens.
-///
-/// Identifiers are not linked if the result would exceed this limit or [`MAX_IDENTIFIERS`]. A group
-/// that large usually means that many people share one address.
+/// Maximum number of linked subject tokens that a lookup returns for one person. Each identifier
+/// can have several tokens.
 pub const MAX_LINKED_TOKENS: usize = 64;
 /// Maximum number of subject tokens for one subject in a request. An identifier has a token for
 /// each of its spellings and for each alias of its type. Error: `IDENTIFIER_INVALID`.

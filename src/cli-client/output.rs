@@ -18,10 +18,10 @@ use serde_json::Value;
 use super::{CommandError, CommandResult, exit, paint::Paint};
 
 /// The warning for a response with `joined_accounts`.
-pub const JOINED_ACCOUNTS: &str = "warning: this linked two accounts that share a phone number, an \
-    email address, or an ID in two brands, so an opt-out by either now applies to both; if they \
-    belong to different people, run `refrain identifiers unlink --together` with one person's \
-    identifiers, and give each brand's IDs a prefix";
+pub const JOINED_ACCOUNTS: &str = "warning: this linked two accounts that share an email address, \
+    or an ID in two brands, so an opt-out by either now applies to both; if they belong to \
+    different people, run `refrain identifiers unlink --together` with one person's identifiers, \
+    and give each brand's IDs a prefix";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {

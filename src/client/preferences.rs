@@ -60,8 +60,8 @@ impl Client {
         Ok(response)
     }
 
-    /// Links identifiers that belong to the same person, so that an opt-out for one identifier
-    /// applies to all of them.
+    /// Links identifiers of one person, whose past and future opt-outs then apply to them. A phone
+    /// number, device or custom ID is only attached: it does not make its users one person.
     pub async fn link_identifiers(
         &self,
         mut request: v1::LinkIdentifiersRequest,

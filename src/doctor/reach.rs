@@ -29,7 +29,7 @@ impl TypeReport {
             }
         }
         if listed.spreading {
-            let text = "earlier opt-outs are still being spread to related namespaces";
+            let text = "a background scan is still announcing the effects of a change of settings";
             findings.push((Severity::Note, text.to_owned()));
         }
         findings

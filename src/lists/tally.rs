@@ -84,8 +84,8 @@ impl Tally {
             (&self.revoked_consent, "revoked a consent"),
             (
                 &self.joined_accounts,
-                "linked two accounts that share a phone number or an email address, so an opt-out \
-                 by either now applies to both",
+                "linked two accounts that share an email address, so an opt-out by either now \
+                 applies to both",
             ),
         ];
         let others = others.into_iter().filter(|(lines, _)| lines.count > 0);

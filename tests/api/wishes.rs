@@ -144,7 +144,7 @@ async fn unlink_of_an_old_address_warns_about_its_resubscription() {
     let linked = family.cli(&format!("identifiers link {EMAIL} --email next@example.com")).await;
     assert!(linked.contains("record the consent for each of them"), "{linked}");
     let effect = family.approve(&format!("identifiers unlink {EMAIL}")).await;
-    assert!(effect.contains("First record that consent for the remaining address"), "{effect}");
+    assert!(effect.contains("First record that consent for the linked identifier"), "{effect}");
 }
 
 #[tokio::test]

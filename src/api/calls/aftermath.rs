@@ -1,5 +1,5 @@
 //! Tells the caller of a write what it did not achieve: opt-outs that remain or are outranked,
-//! missing consents, and identifiers that were not linked because of their marks.
+//! missing consents, and marked identifiers.
 
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{
@@ -135,8 +135,8 @@ impl Api {
                     identifier_type: name.to_owned(),
                     nearest_type: String::new(),
                     message: format!(
-                        "an identifier of the type `{name}` is marked as shared by several people, \
-                         so it was not linked"
+                        "an identifier of the type `{name}` is marked as shared, so it passes no \
+                         opt-out to its users"
                     ),
                 },
                 Mark::Shared | Mark::Personal => continue,

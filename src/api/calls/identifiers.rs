@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl Api {
-    /// Records that the identifiers belong to the same person. An opt-out for any one of them then
-    /// applies to all of them.
+    /// Links identifiers of one person, whose past and future opt-outs then apply to them. A phone
+    /// number, device or custom ID is only attached: it does not make its users one person.
     pub async fn link_identifiers(
         &self,
         call: Call,

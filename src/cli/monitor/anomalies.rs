@@ -18,7 +18,7 @@ const KINDS: [(&str, &str); 6] = [
     ("burst", "A caller made an unusually large number of changes"),
     ("repeated", "The same request was repeated many times"),
     ("import-size", "An import was much larger or much smaller than the caller's previous import"),
-    ("shared-identifier", "An identifier was not linked because several people appear to share it"),
+    ("shared-identifier", "A write joined two accounts, or a person has too many identifiers"),
 ];
 
 #[derive(Debug, Args)]

@@ -17,12 +17,15 @@ use tonic::Code;
 pub enum IdentifiersCommand {
     /// Link identifiers that belong to the same person
     ///
-    /// An opt-out for one linked identifier applies to all of them. Existing opt-outs are copied to
-    /// the other identifiers immediately, but opt-ins are not copied. Identifiers that are
-    /// submitted together in a single change are linked automatically.
+    /// Linked accounts and email addresses are one person, whose past and future opt-outs apply to
+    /// all of them. Consents, bounces and erasures do not follow links. An opt-out, opt-in or
+    /// imported row also links the identifiers that it names.
     ///
-    /// A person can have up to 16 identifiers. By default, devices are not linked,
-    /// because several people may share a device.
+    /// By default, phone numbers, devices and custom IDs are only attached to their users, and do
+    /// not make them one person. The same applies to a crowd: an account with more than four
+    /// addresses, or an address with more than four accounts.
+    ///
+    /// A person can have up to 16 accounts and addresses.
     Link {
         #[command(flatten)]
         list: LinkFileArgs,
@@ -35,17 +38,18 @@ pub enum IdentifiersCommand {
     },
     /// Propose unlinking identifiers from a person
     ///
-    /// An unlinked identifier loses the opt-outs that it inherited through the link. This can turn
-    /// a DENY into an ALLOW, so a second principal must approve the change; see `refrain changes`.
-    /// Prints the opt-outs that would end.
+    /// Deletes the links of the named identifiers, which ends the opt-outs that came through them.
+    /// This can turn a DENY into an ALLOW, so a second principal must approve the change; see
+    /// `refrain changes`. Prints the opt-outs that would end.
     Unlink {
-        /// Let all identifiers keep their inherited opt-outs, for an old address or recycled number
+        /// Let all identifiers keep their opt-outs, for an old address or a recycled number
         #[arg(long)]
         keep_opt_outs: bool,
 
-        /// Keep the named identifiers linked to each other, to separate two people
+        /// Link the named identifiers to each other, to separate them from another person
         ///
-        /// The number or address that connected the two people is marked as shared.
+        /// They must belong to one person, or be linked to a common identifier. They keep their
+        /// devices. An address that both people's accounts use is marked as shared.
         #[arg(long)]
         together: bool,
 
@@ -60,10 +64,10 @@ pub enum IdentifiersCommand {
         #[command(flatten)]
         subject: SubjectArgs,
     },
-    /// Propose that identifiers link nobody, or end that
+    /// Propose marking identifiers as placeholders, shared or personal
     ///
-    /// A marked identifier is unlinked, and later requests do not link it again. It is still
-    /// recorded and matched. A second principal must approve the change; see `refrain changes`.
+    /// A mark decides whether opt-outs pass through an identifier. Its own opt-outs are still
+    /// recorded. A second principal must approve the change; see `refrain changes`.
     Mark {
         /// The new mark
         mark: MarkName,
@@ -83,11 +87,14 @@ pub enum IdentifiersCommand {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum MarkName {
-    /// A value that staff or programs enter when they have no real one
+    /// A value that staff or programs enter when they have no real one; it loses its links, and
+    /// gets no new ones
     Placeholder,
-    /// A number or an address that several people use
+    /// A number or an address that several people use; it keeps its links, but passes no opt-out
+    /// to its users
     Shared,
-    /// One person's identifier; ends another mark
+    /// One person's identifier; ends another mark, and is never a crowd, however many accounts or
+    /// addresses it has
     Personal,
 }
 
@@ -99,13 +106,14 @@ impl IdentifiersCommand {
                     return list.run(path, session).await;
                 }
                 let identifiers = subject.identifiers()?;
-                let has_device =
-                    identifiers.iter().any(|one| matches!(&*one.r#type, "device" | "ctv"));
-                let effect = if has_device {
-                    "a device inherits only the opt-outs of the GPC purposes and passes nothing \
+                let has_type = |name: &str| identifiers.iter().any(|one| one.r#type == name);
+                let effect = if has_type("device") || has_type("ctv") {
+                    "a device follows its users' opt-outs of the GPC purposes and passes nothing \
                      back, unless its type is in --linked-types"
+                } else if has_type("phone") {
+                    "the number follows its users' opt-outs, but does not make them one person"
                 } else {
-                    "a future opt-out for any of these identifiers applies to all of them"
+                    "the person's past and future opt-outs apply to these identifiers"
                 };
                 let link = LinkIdentifiersRequest {
                     request_id: request.id(session),
@@ -113,22 +121,24 @@ impl IdentifiersCommand {
                     identifiers,
                 };
                 let response = session.client.link_identifiers(link).await?;
+                let warns = |reason: &str| response.warnings.iter().any(|one| one.reason == reason);
                 let mut text = if response.changed {
                     let linked = session.output.paint.text(Good, "linked");
                     let revision = group_digits(response.revision);
+                    let effect = if warns("VALUE_SHARED") {
+                        "the shared identifier passes no opt-out to its users"
+                    } else {
+                        effect
+                    };
                     format!(
-                        "{linked}, revision {revision}: {effect}\nexisting opt-outs were copied, \
-                         unless the identifier has newer consent; those from erasures are not copied"
+                        "{linked}, revision {revision}: {effect}\n\
+                         consents, bounces and erasures do not follow links"
                     )
-                } else if response
-                    .warnings
-                    .iter()
-                    .any(|one| matches!(&*one.reason, "VALUE_PLACEHOLDER" | "VALUE_SHARED"))
-                {
-                    "nothing changed: a placeholder or a shared identifier is never linked"
-                        .to_owned()
+                } else if warns("VALUE_PLACEHOLDER") {
+                    "nothing changed: a placeholder is never linked".to_owned()
                 } else {
-                    "nothing changed: the identifiers are already linked".to_owned()
+                    "nothing changed: the identifiers are already linked, or their types cannot be"
+                        .to_owned()
                 };
                 if response.joined_accounts {
                     text = format!("{text}\n{JOINED_ACCOUNTS}");

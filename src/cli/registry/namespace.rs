@@ -55,8 +55,10 @@ pub struct ConfigureArgs {
     #[arg(long, value_name = "PURPOSE")]
     gpc_purpose: Vec<String>,
 
-    /// Comma-separated identifier types, or `none`; identifiers of these types are linked
-    /// automatically when they appear in the same request
+    /// Comma-separated identifier types that make one person when they are linked, or `none`
+    ///
+    /// Phone numbers are only attached to their users, as are custom types that are not listed. A
+    /// built-in type that is not listed is not linked, except as set by --devices-inherit.
     #[arg(long, value_name = "TYPES", value_delimiter = ',')]
     linked_types: Vec<String>,
 
@@ -191,10 +193,10 @@ pub fn unshared_links(
     warnings.collect()
 }
 
-const RESEND_LINKS: &str = "note: existing people inherit opt-outs under this setting only after \
-    their next write, or after `refrain identifiers link --file`";
+const RESEND_LINKS: &str = "note: this setting applies to the existing links, but adds none; to \
+    send links that were not stored before, run `refrain identifiers link --file`";
 
-/// Waits briefly until earlier opt-outs have spread in a family, and returns whether they have.
+/// Waits briefly for the scan that follows a change of settings, and returns whether it has ended.
 async fn await_spreading(session: &Session) -> bool {
     for _ in 0..SPREADING_POLLS {
         match session.client.namespaces().await {
@@ -272,8 +274,8 @@ impl ConfigureArgs {
         }
         if sets_family && !await_spreading(session).await {
             session.output.note(
-                "note: earlier opt-outs reach the other namespaces in the background; \
-                 `refrain doctor` reports it until that has finished",
+                "note: checks follow the change at once, and watchers after a background scan; \
+                 `refrain doctor` reports the scan until it ends",
             );
         }
         let outcome = if response.changed { "" } else { " (unchanged)" };

@@ -323,8 +323,7 @@ fn affects_all_subjects(event: &Event) -> bool {
         // the event:
         //
         // - An event that undoes an import lists all affected subjects.
-        // - If an opt-out is copied to a newly linked identifier, the copy is recorded as a
-        //   separate event.
+        // - If an opt-out reaches a newly linked identifier, a separate event names it.
         // - An override can only turn a DENY into an ALLOW, and no stamp is issued for such a
         //   decision.
         // - A proposal has no effect until it is approved, and a new namespace has no records.

@@ -168,8 +168,8 @@ impl ExplainedCheck<'_> {
                 format!("The message goes to {who}, which therefore decides and allows {purpose}.")
             }
             Rule::EarlierAddress => format!(
-                "That consent had revoked an opt-out before {who} inherited it, so {purpose} is \
-                 allowed."
+                "That consent revoked the opt-out where it was made, so {purpose} is allowed for \
+                 {who} too."
             ),
             Rule::Override => format!("An override allows {purpose} for this service."),
         }
@@ -273,7 +273,7 @@ fn origin(statement: &Statement) -> Vec<String> {
         ),
         statement.several_accounts.then_some(
             "The links join several accounts, so it may come from another person who shares an \
-             address or a number. In that case, unlink the two instead.",
+             address. In that case, unlink the two instead.",
         ),
     ];
     all.extend(notes.into_iter().flatten().map(str::to_owned));

@@ -63,9 +63,10 @@ pub fn as_applied(line: &str) -> String {
 pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
     match change {
         Change::Mark(marked) if marked.mark() == Mark::Personal => {
-            let effect = "Requests could link the identifiers again, and their next consents \
-                          could count for any record that names them. Remove a recycled number \
-                          from its previous owner's record first.";
+            let effect = "The identifiers would pass opt-outs through their links, and their \
+                          consents could count for any record that names them. An address or \
+                          account would never be a crowd, so its users would be one person. Remove \
+                          a recycled number from its previous owner's record first.";
             return vec![effect.to_owned()];
         }
         Change::Unlink(_) | Change::UnlinkWithOptions(_) | Change::Mark(_) => {}
@@ -77,8 +78,9 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
     let Some(effect) = effect else {
         return vec!["Cannot determine which opt-outs would end.".to_owned()];
     };
+    let unnamed = if matches!(change, Change::Mark(_)) { "linked" } else { "remaining" };
     let ended = effect.ended.iter().map(|one| {
-        let which = if one.named { "named" } else { "remaining" };
+        let which = if one.named { "named" } else { unnamed };
         format!(
             "In {}, a {which} {} identifier would lose its opt-out of {}.",
             one.namespace,
@@ -96,8 +98,8 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
              placeholder's own opt-outs. Other checks that name it would still be denied by them.",
         ),
         effect.denies_new_address.then_some(
-            "A remaining address relies on the resubscription of one that is being unlinked, and \
-             would be denied. First record that consent for the remaining address.",
+            "A linked identifier relies on the resubscription of a named one, and would be denied. \
+             First record that consent for the linked identifier.",
         ),
         effect.truncated.then_some("More opt-outs would end."),
         effect
@@ -107,8 +109,9 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
             "A related namespace would still link the identifiers, so unlink them in the parent.",
         ),
         (is_separation && effect.shared_types.is_empty()).then_some(
-            "If the two people share a number or an address, a later request can join them again. \
-             To prevent that, run `refrain identifiers mark shared` with it.",
+            "If the two people share an address or a number, opt-outs can pass between them again \
+             after a later request. To prevent that, mark it with `refrain identifiers mark \
+             shared`.",
         ),
     ];
     let unknown = effect
@@ -116,7 +119,10 @@ pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
         .iter()
         .map(|name| format!("A named {name} identifier has no links here; check its spelling."));
     let shared = effect.shared_types.iter().map(|name| {
-        format!("The {name} identifier that connected the two people would be marked as shared, and would not be linked again.")
+        format!(
+            "The {name} identifier that connected the two people would be marked as shared, and \
+             would pass no opt-out to its users."
+        )
     });
     unknown
         .chain(ended)
@@ -254,9 +260,8 @@ pub fn settings(settings: &NamespaceSettings) -> String {
             let purposes = gpc_purposes.join(", ");
             format!("Global Privacy Control applies only to {purposes}")
         }),
-        (!linked_types.is_empty()).then(|| {
-            format!("the following identifier types can be linked: {}", linked_types.join(", "))
-        }),
+        (!linked_types.is_empty())
+            .then(|| format!("the linked identifier types are {}", linked_types.join(", "))),
         ask_again_after_days.map(|days| {
             format!(
                 "after an opt-out, {days} days must pass before the person can be asked to \

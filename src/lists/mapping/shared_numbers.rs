@@ -64,8 +64,8 @@ impl SharedNumbers {
         let index =
             self.shared.filter(|at| columns.contains(&(*at, ColumnKind::parse("phone"))))?;
         Some(format!(
-            "several addresses share a number in `{}`, so an opt-out of one applies to all of \
-             them; if they belong to different people, pass --column {}",
+            "several addresses share a number in `{}`, so their opt-outs can also deny its other \
+             users who have not consented; to prevent that, pass --column {}",
             escaped(&names[index]),
             shell_word(&format!("ignore={}", names[index]))
         ))

@@ -158,8 +158,13 @@ pub async fn effect(
             Change::Unlink(_) | Change::UnlinkWithOptions(_) => "These identifiers would no longer \
                  inherit opt-outs from the person's other identifiers.",
             Change::Mark(marked) => {
-                @if marked.mark() == Mark::Personal { "These identifiers would lose their mark." }
-                @else { "These identifiers would be unlinked, and would never be linked again." }
+                @if marked.mark() == Mark::Personal {
+                    "These identifiers would be marked as personal."
+                } @else if marked.mark() == Mark::Shared {
+                    "These identifiers would keep their links, but pass no opt-out to their users."
+                } @else {
+                    "These identifiers would be unlinked, and not linked again while marked."
+                }
             }
             Change::UndoImport(undo) => {
                 (import(visitor, undo).await?)

@@ -259,7 +259,7 @@ async fn opt_out_applies_to_linked_identifiers() {
     let node = Node::start().await;
     let ada = "--email ada@example.com";
     let both = format!("identifiers link {ada} --id account:4711");
-    for expected in ["those from erasures are not copied", "nothing changed"] {
+    for expected in ["erasures do not follow links", "nothing changed"] {
         let (status, text, stderr) = run(&mut command_for(&node, &both)).await;
         assert!(status == 0 && text.contains(expected), "{text}{stderr}");
     }

@@ -224,7 +224,12 @@ impl AddressChange<'_> {
             div.notice.warning {
                 p {
                     strong { "The new address already has a record. " }
-                    "It may belong to someone else. Linking treats both records as one person."
+                    "It may belong to someone else. "
+                    @if self.old.kind == "phone" || self.new.kind == "phone" {
+                        "Linking lets opt-outs pass between both records."
+                    } @else {
+                        "Linking treats both records as one person."
+                    }
                     @if linked > 0 {
                         " This includes its "
                         (labels::pluralize(linked as u64, "linked identifier")) "."
@@ -272,7 +277,7 @@ impl AddressChange<'_> {
         })
     }
 
-    /// Reports whether the opt-outs carried over. A link does not copy every kind of opt-out.
+    /// Reports whether the opt-outs carried over. Not every kind of opt-out follows a link.
     async fn verify(&self) -> Result<Markup, Failure> {
         let (old, mut choices) = self.old.preferences(self.visitor).await?;
         let (new, new_choices) = self.new.preferences(self.visitor).await?;
