@@ -58,6 +58,7 @@ fn opt_in_yields_to_descendant_or_newer_opt_out() {
     harness.opt_in(&[1], &["marketing"]).unwrap();
     assert_eq!(harness.reason(&[1], "marketing.email"), Reason::OptedOut);
     assert_eq!(harness.reason(&[1], "marketing.sms"), Reason::OptedIn);
+    harness.now += 1;
     let (event_id, ..) = preference_outcome(&harness.opt_out(&[1], &["*"]));
     assert_eq!(harness.reason(&[1], "marketing.sms"), Reason::OptedOut);
     assert_eq!(
@@ -99,6 +100,7 @@ fn repeat_overriding_child_opt_in_emits_event() {
     let mut harness = StateHarness::new();
     harness.opt_out(&[1], &["marketing"]).unwrap();
     harness.opt_in(&[1], &["marketing.email"]).unwrap();
+    harness.now += 1;
     assert!(preference_outcome(&harness.opt_out(&[1], &["marketing"])).2);
     assert_eq!(harness.reason(&[1], "marketing.email"), Reason::OptedOut);
     assert!(!preference_outcome(&harness.opt_out(&[1], &["marketing"])).2);

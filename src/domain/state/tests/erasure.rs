@@ -193,9 +193,19 @@ fn other_account_keeps_its_evidence_unless_it_is_meant() {
     const ADA: &str = "email:1 account:2 phone:3";
     const BOB: &str = "email:4 account:5 phone:3";
     let (only_ada, both) = (Some([false, true]), Some([false, false]));
-    for (people, named, linked, several_accounts, kept) in [
+    // Before feature level 20, a shared number joins two people.
+    let joined = [
         ([ADA, BOB], "email:1", true, false, None),
         ([ADA, BOB], "email:1 account:2", true, false, None),
+        ([ADA, BOB], "email:1", true, true, both),
+        (["email:1 phone:3", BOB], "email:1", true, false, None),
+        ([ADA, "email:4 phone:3"], "account:2", true, false, None),
+    ];
+    let separate = joined
+        .map(|(people, named, linked, several, _)| (people, named, linked, several, only_ada));
+    let common = [
+        ([ADA, "email:1 account:5"], "account:2", true, false, None),
+        ([ADA, "email:1 account:5"], "account:2", true, true, both),
         ([ADA, BOB], "phone:3", false, false, None),
         ([ADA, "email:4 phone:3"], "phone:3", false, false, Some([true; 2])),
         ([ADA, "email:1 account:5"], "email:1", false, false, None),
@@ -207,14 +217,14 @@ fn other_account_keeps_its_evidence_unless_it_is_meant() {
         ([ADA, "email:4 account:5"], "phone:3", false, false, only_ada),
         ([ADA, "email:4 account:5"], "email:1", true, false, only_ada),
         ([ADA, BOB], "account:2 account:5", true, false, both),
-        ([ADA, BOB], "email:1", true, true, both),
         ([ADA, BOB], ADA, false, true, both),
-        (["email:1 phone:3", BOB], "email:1", true, false, None),
-        ([ADA, "email:4 phone:3"], "account:2", true, false, None),
         ([ADA, "email:4 phone:3"], ADA, false, false, only_ada),
         ([ADA, "email:4 account:2 phone:3"], "email:1", true, false, both),
-    ] {
-        let mut driven = StateHarness::new();
+    ];
+    let earlier = joined.into_iter().chain(common).map(|case| (19, case));
+    let current = separate.into_iter().chain(common).map(|case| (FEATURE_LEVEL, case));
+    for (level, (people, named, linked, several_accounts, kept)) in earlier.chain(current) {
+        let mut driven = StateHarness { request_id_offset_ms: 1, ..StateHarness::at_level(level) };
         let revisions = people.map(|who| choose(&mut driven, Change::OptIn, who, "profiling"));
         for _repeat in 0..2 {
             let before = driven.state.revision();
@@ -228,11 +238,11 @@ fn other_account_keeps_its_evidence_unless_it_is_meant() {
             assert_eq!(
                 rejection,
                 kept.is_none().then_some(Rejection::SeveralAccounts),
-                "{named} of {people:?}"
+                "{level}: {named} of {people:?}"
             );
             assert_eq!(driven.state.revision() == before, kept.is_none());
             let found = revisions.map(|revision| driven.state.evidence_key(revision).is_some());
-            assert_eq!(found, kept.unwrap_or([true; 2]), "{named} of {people:?}");
+            assert_eq!(found, kept.unwrap_or([true; 2]), "{level}: {named} of {people:?}");
         }
     }
 }

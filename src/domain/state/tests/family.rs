@@ -11,13 +11,15 @@ pub fn ns(text: &str) -> Namespace {
     Namespace::parse(text).unwrap()
 }
 
-/// Parses `+number`, `#digits` for a phone hash, `d:device`, `name@` or an account ID.
+/// Parses `+number`, `#digits` for a phone hash, `d:device`, `type=value`, `name@` or an
+/// account ID.
 fn identifier(word: &str) -> Identifier {
     let (kind, form) = match word.as_bytes() {
         [b'+', ..] => ("phone", Form::Value(word.into())),
         [b'#', ..] => ("phone", Form::Sha256(token::value_sha256(&word[1..]).to_vec())),
         [b'd', b':', ..] => ("device", Form::Value(word[2..].into())),
         [.., b'@'] => ("email", Form::Value(format!("{word}example.com"))),
+        _ if let Some((kind, value)) = word.split_once('=') => (kind, Form::Value(value.into())),
         _ => ("account", Form::Value(word.into())),
     };
     Identifier { r#type: kind.into(), form: Some(form) }
@@ -29,7 +31,37 @@ impl Family {
     }
 
     pub fn raise(&mut self) {
-        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: FEATURE_LEVEL })).unwrap();
+        self.raise_to(FEATURE_LEVEL);
+    }
+
+    /// Sends one command, which applies one batch if the level needs a conversion.
+    pub fn raise_to(&mut self, level: u32) {
+        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level })).unwrap();
+    }
+
+    /// Returns the batches of the background scan that follows a change of settings.
+    pub fn scan_batches(&self) -> Vec<Body> {
+        let state = &self.0.state;
+        let JournalScan { scanned_to, scan_until: spread_until } = state.family_backfill();
+        let batch = |event: &Event| {
+            let tokens = event.subjects().map(SubjectToken::without_parent).collect();
+            let namespace = event.namespace.clone().filter(|_| state.spreads_in_family(event));
+            Body::BackfillLinks(BackfillLinks {
+                after: event.revision - 1,
+                to: event.revision,
+                persons: namespace.map(|name| (name, vec![tokens])).into_iter().collect(),
+                spread_until,
+            })
+        };
+        let is_due = |event: &&Event| (scanned_to + 1..=spread_until).contains(&event.revision);
+        self.0.events.iter().filter(is_due).map(batch).collect()
+    }
+
+    pub fn scan(&mut self) {
+        for batch in self.scan_batches() {
+            self.0.send(batch).unwrap();
+        }
+        assert!(self.0.state.family_backfill().is_done());
     }
 
     pub fn at_level(level: u32) -> Self {
@@ -241,8 +273,17 @@ impl Family {
     }
 
     pub fn denied_for(&self, who: &str, purpose: &str) -> String {
+        self.namespaces_with(Reason::OptedOut, who, purpose)
+    }
+
+    /// Returns the namespaces in which only a bounce denies email.
+    pub fn bounced(&self, who: &str) -> String {
+        self.namespaces_with(Reason::Bounced, who, "marketing.email")
+    }
+
+    fn namespaces_with(&self, reason: Reason, who: &str, purpose: &str) -> String {
         let mut all = vec!["co", "a", "b", "solo"];
-        all.retain(|name| self.reason(name, who, purpose) == Reason::OptedOut);
+        all.retain(|name| self.reason(name, who, purpose) == reason);
         all.join(" ")
     }
 

@@ -24,7 +24,8 @@ fn opt_out_by_token_in_parent_has_event_for_type_that_only_child_links() {
     assert_eq!(family.denied("d:tablet"), "a");
     assert!(family.has_opt_out_event("a", "d:tablet"));
     family.opt_in("co", "1", 0);
-    assert_eq!(family.denied("1"), "a b");
+    assert_eq!(["1", "d:tablet"].map(|who| family.denied(who)), ["", ""]);
+    assert_eq!(family.reason("a", "1", "marketing.email"), Reason::DefaultAllow, "not a consent");
 }
 
 #[test]
@@ -94,8 +95,19 @@ fn opt_out_without_source_survives_later_wrong_link() {
 }
 
 #[test]
-fn link_over_the_limit_changes_nothing_and_sign_up_is_still_linked() {
+fn number_with_many_users_links_each_and_joins_none() {
     let mut family = Family::new();
+    for n in 0..7 {
+        assert!(family.link("a", &format!("+12025550100 c{n}@ c{n}")));
+    }
+    assert!(family.link("b", "+12025550100 ada@ 1"));
+    family.out("b", "1");
+    assert_eq!(["ada@", "+12025550100", "c0@"].map(|who| family.denied(who)), ["b", "b", ""]);
+}
+
+#[test]
+fn link_over_the_limit_changes_nothing_and_sign_up_is_still_linked_at_level_19() {
+    let mut family = Family::at_level(19);
     for n in 0..7 {
         assert!(family.link("a", &format!("+12025550100 c{n}@ c{n}")));
     }
@@ -145,53 +157,72 @@ fn device_that_is_linked_at_every_login_stays() {
 }
 
 #[test]
-fn device_that_connects_an_address_makes_room_last() {
-    let mut family = Family::new();
-    family.link_devices("solo");
-    family.import("solo", "ada@ d:tablet0", "sale");
-    for n in 0..20 {
-        assert!(family.link("solo", &format!("1 d:tablet{n}")));
+fn device_that_connects_an_address_makes_room_last_only_at_level_19() {
+    for (level, expected) in [(19, "solo"), (FEATURE_LEVEL, "")] {
+        let mut family = Family::at_level(level);
+        family.link_devices("solo");
+        family.import("solo", "ada@ d:tablet0", "sale");
+        for n in 0..20 {
+            assert!(family.link("solo", &format!("1 d:tablet{n}")));
+        }
+        family.out("solo", "1");
+        assert_eq!(["ada@", "d:tablet1"].map(|who| family.denied(who)), [expected, ""]);
+        assert_eq!(["1", "d:tablet1"].map(|who| family.denied_for(who, "sale")), ["solo"; 2]);
     }
-    family.out("solo", "1");
-    assert_eq!(["ada@", "d:tablet1"].map(|who| family.denied(who)), ["solo", ""]);
 }
 
 #[test]
 fn erasure_spares_evidence_of_an_unrelated_address() {
-    for (space, link, consent, named, is_refused) in [
+    // A number joins two people only before feature level 20.
+    let by_number = [
         ("a", "ada@ +12025550100", "bob@ 1 +12025550100", "ada@", true),
         ("b", "ada@ 1 +12025550100", "bob@ +12025550100", "1", true),
-        ("b", "ada@ 1", "bob@ 1", "ada@", true),
+    ];
+    // From feature level 20, identifiers that one request names are certainly one person.
+    let by_request = [
         ("a", "ada@ +12025550100 bob@ 1", "1", "ada@", true),
-        ("a", "ada@ +12025550100 1", "1", "ada@", false),
         ("a", "ada@ +12025550100 bob@", "bob@", "ada@", true),
+    ];
+    let common = [
+        ("b", "ada@ 1", "bob@ 1", "ada@", true),
+        ("a", "ada@ +12025550100 1", "1", "ada@", false),
         ("b", "ada@ 1", "old@ 1 +12025550100", "ada@ 1", true),
         ("a", "ada@ 1", "old@ 1", "ada@", false),
         ("b", "ada@ 1", "ada@ +12025550100", "1", false),
-    ] {
-        let mut family = Family::new();
-        family.link(space, link);
-        family.opt_in("a", consent, 0);
-        let erase = ErasePerson {
-            namespace: ns("b"),
-            tokens: family.tokens("b", named),
-            linked: true,
-            related: ["a", "co"].map(|name| (ns(name), family.tokens(name, named))).into(),
-            ..family.0.erasure(&[])
-        };
-        let rejection = family.send(Body::ErasePerson(erase)).err();
-        assert_eq!(
-            rejection,
-            is_refused.then_some(Rejection::SeveralAccounts),
-            "{link}, {consent}"
-        );
+    ];
+    for level in [19, FEATURE_LEVEL] {
+        for case @ (space, link, consent, named, is_refused) in
+            by_number.into_iter().chain(by_request).chain(common)
+        {
+            let mut family = Family::at_level(level);
+            family.link(space, link);
+            let evidence = family.set(Change::OptIn, "a", consent, "marketing.email").revision;
+            let erase = ErasePerson {
+                namespace: ns("b"),
+                tokens: family.tokens("b", named),
+                linked: true,
+                related: ["a", "co"].map(|name| (ns(name), family.tokens(name, named))).into(),
+                ..family.0.erasure(&[])
+            };
+            let rejection = family.send(Body::ErasePerson(erase)).err();
+            let is_certain = level > 19 && !common.contains(&case);
+            let expected = (is_refused && !is_certain).then_some(Rejection::SeveralAccounts);
+            assert_eq!(rejection, expected, "{level}: {case:?}");
+            if is_certain && by_request.contains(&case) {
+                assert!(family.0.state.evidence_key(evidence).is_none(), "{case:?}");
+            } else if is_refused {
+                assert!(family.0.state.evidence_key(evidence).is_some(), "{level}: {case:?}");
+                assert!(family.allows("a", consent, "marketing.email"), "{level}: {case:?}");
+            }
+        }
     }
 }
 
 #[test]
 fn erasure_in_parent_spares_the_customer_of_another_brand() {
     for (other, named, linked, related, is_refused) in [
-        ("bob@ +12025550100", "ada@", true, &[][..], true),
+        ("bob@ +12025550100", "ada@", true, &[][..], false),
+        ("ada@ 2", "1", true, &[], true),
         ("bob@ +12025550100", "ada@", false, &[], false),
         ("ada@ 2", "ada@", false, &["a", "b"], true),
         ("ada@ 2", "ada@ 1", false, &["a", "b"], false),
@@ -210,6 +241,9 @@ fn erasure_in_parent_spares_the_customer_of_another_brand() {
         };
         let rejection = family.send(Body::ErasePerson(erase)).err();
         assert_eq!(rejection, is_refused.then_some(Rejection::SeveralAccounts), "{other}, {named}");
+        if other.starts_with("bob@") {
+            assert_eq!(family.reason("b", other, "marketing.email"), Reason::OptedIn);
+        }
     }
 }
 

@@ -59,6 +59,7 @@ fn opt_in_covers_named_identifiers_until_next_opt_out() {
         "an unrelated opt-out must not affect `sale`"
     );
     assert_eq!(harness.reason(&[1], "sale"), Reason::OptedOut);
+    harness.now += 1;
     assert!(
         preference_outcome(&harness.opt_out(&[1], &["sale"])).2,
         "the opt-out changes the linked identifier, so it is not a repeat"
@@ -66,8 +67,7 @@ fn opt_in_covers_named_identifiers_until_next_opt_out() {
     assert_eq!(harness.reason(&[2], "sale"), Reason::OptedOut);
     let before = harness.events.len();
     assert!(!preference_outcome(&harness.opt_out(&[1], &["sale"])).2);
-    let kinds = harness.events[before..].iter().map(|event| event.kind);
-    assert_eq!(kinds.collect::<Vec<_>>(), [EventKind::Repeated]);
+    assert_eq!(harness.events.len(), before);
 }
 
 #[test]
@@ -189,8 +189,8 @@ fn token_identity_ignores_identifier_type() {
 }
 
 #[test]
-fn shared_identifier_stops_linking_and_is_reported_once() {
-    let mut harness = StateHarness::new();
+fn shared_identifier_stops_linking_and_is_reported_once_at_level_19() {
+    let mut harness = StateHarness::at_level(19);
     for n in 1..=15 {
         harness.opt_out(&[0, n], &["analytics"]).unwrap();
     }
@@ -338,9 +338,11 @@ fn unlink_keeps_opt_outs_of_remaining_identifiers() {
     let mut harness = StateHarness::new();
     link(&mut harness, &[1, 2, 3]).unwrap();
     harness.opt_out(&[1], &["marketing"]).unwrap();
-    harness.opt_in(&[1], &["marketing"]).unwrap();
+    harness.opt_in(&[3], &["marketing"]).unwrap();
     unlink(&mut harness, 3);
     assert_eq!(harness.reason(&[2], "marketing"), Reason::OptedOut);
+    harness.opt_in(&[1], &["marketing"]).unwrap();
+    assert_eq!(harness.reason(&[2], "marketing"), Reason::DefaultAllow, "revoked at its source");
 }
 
 #[test]
@@ -377,14 +379,18 @@ fn renewed_opt_out_propagates_through_also_denied_by() {
 
 #[test]
 fn shared_identifier_does_not_block_other_links() {
-    let mut harness = StateHarness::new();
-    for n in 1..=15 {
-        harness.opt_out(&[0, n], &["analytics"]).unwrap();
+    // Level 19 does not link the full person. Level 20 makes room in it.
+    for (level, reason) in [(19, Reason::DefaultAllow), (FEATURE_LEVEL, Reason::OptedOut)] {
+        let mut harness = StateHarness::at_level(level);
+        for n in 1..=15 {
+            harness.opt_out(&[0, n], &["analytics"]).unwrap();
+        }
+        harness.opt_out(&[0, 30, 31], &["analytics"]).unwrap();
+        harness.opt_out(&[30], &["sale"]).unwrap();
+        assert_eq!(harness.reason(&[31], "sale"), Reason::OptedOut);
+        assert_eq!(harness.reason(&[0], "sale"), reason);
+        assert_eq!(harness.reason(&[1], "sale"), Reason::DefaultAllow);
     }
-    harness.opt_out(&[0, 30, 31], &["analytics"]).unwrap();
-    harness.opt_out(&[30], &["sale"]).unwrap();
-    assert_eq!(harness.reason(&[31], "sale"), Reason::OptedOut);
-    assert_eq!(harness.reason(&[0], "sale"), Reason::DefaultAllow);
 }
 
 #[test]

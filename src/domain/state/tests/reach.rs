@@ -7,13 +7,13 @@ use crate::{fixtures::*, *};
 const TARGETED: &str = "advertising.targeted";
 
 impl Family {
-    fn erase(&mut self, name: &str, who: &str, linked: bool) -> Reply {
+    pub fn erase(&mut self, name: &str, who: &str, linked: bool) -> Reply {
         let tokens = self.tokens(name, who);
         let erase = ErasePerson { namespace: ns(name), tokens, linked, ..self.0.erasure(&[]) };
         self.send(Body::ErasePerson(erase))
     }
 
-    fn signal(&mut self, name: &str, who: &str) {
+    pub fn signal(&mut self, name: &str, who: &str) {
         let report = ReportSignal {
             request_id: self.0.next_request_id(),
             namespace: ns(name),
@@ -151,7 +151,7 @@ fn device_keeps_the_opt_out_of_one_owner_after_another_is_undone() {
 #[test]
 fn oldest_attachment_makes_room_in_both_directions() {
     let mut family = Family::new();
-    for n in 0..=limits::MAX_DEVICE_TOKENS {
+    for n in 0..=limits::MAX_TIES {
         assert!(family.link("solo", &format!("ada d:browser{n}")));
         assert!(family.link("solo", &format!("guest{n} d:kiosk")));
         assert!(family.link("solo", "ada d:phone") && family.link("solo", "clerk d:kiosk"));
@@ -191,11 +191,23 @@ fn devices_inherit_only_in_new_or_configured_namespaces() {
 }
 
 #[test]
-fn erasure_does_not_pass_through_a_number_that_joined_two_people() {
-    let mut family = Family::new();
+fn erasure_fails_if_a_number_joined_two_people_before_the_upgrade() {
+    let mut family = Family::at_level(19);
     family.link("solo", "7 +12025550101");
     family.link("solo", "guest@ +12025550101");
     assert_eq!(family.erase("solo", "guest@", true), Err(Rejection::SeveralAccounts));
+    family.raise();
+    assert_eq!(family.erase("solo", "guest@", true), Err(Rejection::SeveralAccounts));
+}
+
+#[test]
+fn erasure_does_not_pass_through_a_shared_number() {
+    let mut family = Family::new();
+    family.link("solo", "7 +12025550101");
+    family.link("solo", "guest@ +12025550101");
+    family.erase("solo", "guest@", true).unwrap();
+    assert_eq!(["guest@", "7", "7 +12025550101"].map(|who| family.denied(who)), ["solo", "", ""]);
+    assert_eq!(family.reason("solo", "7 +12025550101", "marketing.sms"), Reason::DefaultAllow);
 
     family.set(OptIn, "solo", "1 ada@ +12025550102", "marketing");
     let bob = family.set(OptIn, "solo", "2 bob@ +12025550102", "marketing").revision;

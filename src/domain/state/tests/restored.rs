@@ -68,7 +68,8 @@ fn restore_raises_feature_level() {
         harness.opt_out(&[1], &["marketing"]).unwrap();
         let events = restore(&mut harness);
         assert_eq!(harness.state.feature_level(), FEATURE_LEVEL);
-        let raised = usize::from(level < FEATURE_LEVEL);
+        // The conversion runs at the oldest served level, so an older state is raised twice.
+        let raised = usize::from(level < MIN_SERVED_LEVEL) + usize::from(level < FEATURE_LEVEL);
         assert_eq!(events.len(), raised + 1, "{level}");
         assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);
     }

@@ -3,6 +3,8 @@
 //! The retailer follows the integration guide: it links and checks a customer's account, address
 //! and number. Its unsubscribe link, newsletter form and text gateway know only one of them.
 
+use std::collections::BTreeSet;
+
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
 use super::family::Family;
@@ -39,6 +41,8 @@ struct Customer {
     addresses: [String; 2],
     /// The latest wish for each channel.
     wishes: [Option<Change>; 2],
+    /// The identifiers that have opted out of email, and have not opted in since.
+    unsubscribed: BTreeSet<String>,
 }
 
 impl Customer {
@@ -92,6 +96,7 @@ impl Retailer {
             account: format!("card-{number}"),
             addresses: [email, format!("+120255501{number:02}")],
             wishes: [None; 2],
+            unsubscribed: BTreeSet::new(),
         };
         self.family.set(OptIn, SHOP, &customer.record(), "analytics");
         customer
@@ -120,6 +125,14 @@ impl Retailer {
         };
         self.family.set(change, SHOP, &who, channel.purpose());
         customer.wishes[channel as usize] = Some(change);
+        if channel == Channel::Email {
+            for identifier in who.split(' ') {
+                match change {
+                    OptOut => customer.unsubscribed.insert(identifier.to_owned()),
+                    OptIn => customer.unsubscribed.remove(identifier),
+                };
+            }
+        }
     }
 
     /// The old mailbox bounces, and the customer gives a new address. The shop records her consent
@@ -132,6 +145,11 @@ impl Retailer {
         assert!(self.family.link(SHOP, &customer.record()));
         if self.settings.denies_by_default && customer.wishes[0] == Some(OptIn) {
             self.family.set(OptIn, SHOP, &customer.addresses[0], purpose);
+        } else if self.settings.level >= Feature::LatestWish.level()
+            && !customer.unsubscribed.is_empty()
+        {
+            // Only the old address had resubscribed, so the opt-out must deny the new one.
+            customer.wishes[0] = Some(OptOut);
         }
     }
 
@@ -175,8 +193,10 @@ fn answers_follow_wishes_in_both_directions() {
     for (seed, (denies_by_default, confirms)) in
         (1..).zip([(false, false), (false, true), (true, false), (true, true)])
     {
-        let score = simulate(Settings { level: FEATURE_LEVEL, denies_by_default, confirms }, seed);
-        assert_eq!((score.wrong_allows, score.wrong_denies), (0, 0));
+        for level in [19, FEATURE_LEVEL] {
+            let score = simulate(Settings { level, denies_by_default, confirms }, seed);
+            assert_eq!((score.wrong_allows, score.wrong_denies), (0, 0));
+        }
     }
 }
 

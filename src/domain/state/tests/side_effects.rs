@@ -69,14 +69,25 @@ fn shared_identifiers(harness: &StateHarness) -> Vec<SubjectToken> {
 }
 
 #[test]
-fn shared_number_that_joins_accounts_is_reported() {
+fn shared_identifier_that_joins_accounts_is_reported() {
+    report_joined_accounts(StateHarness::at_level(19), PHONE);
+    report_joined_accounts(StateHarness::new(), 9);
+}
+
+#[test]
+fn shared_number_joins_no_accounts() {
     let mut harness = StateHarness::new();
-    assert!(!sign_up(&mut harness, &[1, PHONE, 101]));
+    assert!(!sign_up(&mut harness, &[1, PHONE, 101]) && !sign_up(&mut harness, &[2, PHONE, 102]));
+    assert_eq!(shared_identifiers(&harness), []);
+}
+
+fn report_joined_accounts(mut harness: StateHarness, shared: u8) {
+    assert!(!sign_up(&mut harness, &[1, shared, 101]));
     assert!(!sign_up(&mut harness, &[3, 101]), "a new address of the same account");
     assert!(!sign_up(&mut harness, &[4, 104, 101]), "a deliberate merge");
-    assert!(sign_up(&mut harness, &[2, PHONE, 102]));
-    assert!(!sign_up(&mut harness, &[2, PHONE, 102]), "already joined");
-    assert_eq!(shared_identifiers(&harness), tokens(&[PHONE]));
+    assert!(sign_up(&mut harness, &[2, shared, 102]));
+    assert!(!sign_up(&mut harness, &[2, shared, 102]), "already joined");
+    assert_eq!(shared_identifiers(&harness), tokens(&[shared]));
 
     assert_eq!(import(&mut harness, &[1, 105], "sale", None), Some([false, false, true]));
     let link = LinkIdentifiers {
@@ -88,7 +99,7 @@ fn shared_number_that_joins_accounts_is_reported() {
     assert!(is_joined(harness.send(Body::LinkIdentifiers(link.clone()))));
     harness.state = restored(&harness.state);
     assert!(is_joined(harness.send(Body::LinkIdentifiers(link))), "a retry gets the same reply");
-    assert_eq!(shared_identifiers(&harness), tokens(&[PHONE, 1, 2]));
+    assert_eq!(shared_identifiers(&harness), tokens(&[shared, 1, 2]));
 }
 
 #[test]

@@ -62,7 +62,6 @@ fn address_has_the_last_word() {
         ([(OptOut, "ada", "*"), (OptIn, "ada@", "marketing")], true),
         ([(OptIn, "ada@", EMAIL), (OptOut, "ada", EMAIL)], false),
         ([(OptOut, "ada", EMAIL), (OptIn, "ada@", "marketing")], false),
-        ([(OptOut, "ada@", EMAIL), (OptIn, "ada", EMAIL)], false),
         ([(OptOut, "ada", EMAIL), (OptIn, NUMBER, EMAIL)], false),
     ] {
         for is_linked in [false, true] {
@@ -72,6 +71,18 @@ fn address_has_the_last_word() {
             assert_eq!(family.allows("solo", ADA, EMAIL), expected, "{steps:?}");
             assert!(expected <= !family.allows("solo", "ada", EMAIL), "{steps:?}");
         }
+    }
+}
+
+#[test]
+fn account_resubscribes_only_its_linked_address() {
+    for (level, is_linked, expected) in
+        [(19, true, false), (FEATURE_LEVEL, false, false), (FEATURE_LEVEL, true, true)]
+    {
+        let mut family = Family::at_level(level);
+        assert!(!is_linked || family.link("solo", ADA));
+        family.play(&[(OptOut, "ada@", EMAIL), (OptIn, "ada", EMAIL)]);
+        assert_eq!([ADA, "ada@"].map(|who| family.allows("solo", who, EMAIL)), [expected; 2]);
     }
 }
 
@@ -91,10 +102,11 @@ fn descendant_inherits_deciding_type_unless_it_has_none() {
     family.0.put(purpose("marketing.email.news")).unwrap();
     family.play(&[(OptOut, "ada", EMAIL), (OptIn, "ada@", EMAIL)]);
     assert!(family.allows("solo", ADA, "marketing.email.news"));
-    family.set_deciding_type("marketing.email.news", "none");
-    assert!(!family.allows("solo", ADA, "marketing.email.news"));
     family.0.put(purpose(EMAIL)).unwrap();
     assert!(family.allows("solo", ADA, EMAIL), "an older client keeps the type");
+    family.set_deciding_type("marketing.email.news", "none");
+    assert!(!family.allows("solo", ADA, "marketing.email.news"));
+    assert!(!family.allows("solo", ADA, EMAIL), "the descendant is denied");
 }
 
 #[test]
@@ -110,8 +122,30 @@ fn consent_never_releases_previous_owner_of_a_number() {
 }
 
 #[test]
-fn unlinked_number_extends_no_consent_until_marked_personal() {
+fn start_of_shared_number_releases_nobody_until_marked_personal() {
     let mut family = Family::new();
+    family.set(OptOut, "a", ADA, SMS);
+    family.mark("co", NUMBER, Mark::Shared);
+    family.set(OptIn, "a", NUMBER, SMS);
+    assert!(family.allows("a", NUMBER, SMS) && !family.allows("a", ADA, SMS));
+    family.mark("co", NUMBER, Mark::Personal);
+    assert!(family.allows("a", ADA, SMS));
+}
+
+#[test]
+fn start_of_unlinked_number_releases_previous_owner_until_it_has_a_new_one() {
+    let mut family = Family::new();
+    family.set(OptOut, "a", ADA, SMS);
+    family.unlink("co", NUMBER, false);
+    family.set(OptIn, "a", NUMBER, SMS);
+    assert!(family.allows("a", ADA, SMS) && !family.allows("a", "ada", SMS));
+    assert!(family.link("a", BOB));
+    assert!(family.allows("a", BOB, SMS) && !family.allows("a", ADA, SMS));
+}
+
+#[test]
+fn unlinked_number_extends_no_consent_until_marked_personal_at_level_19() {
+    let mut family = Family::at_level(19);
     family.set(OptOut, "a", ADA, SMS);
     family.unlink("co", NUMBER, false);
     family.set(OptIn, "a", NUMBER, SMS);
@@ -133,7 +167,8 @@ fn start_is_not_extended_in_a_household_from_before_the_upgrade() {
         family.set_deciding_type(SMS, "phone");
         assert!(!family.allows("solo", ADA, SMS), "{partner}");
         family.play(&[(OptOut, NUMBER, SMS), (OptIn, NUMBER, SMS)]);
-        assert!(!family.allows("solo", ADA, SMS), "{partner}");
+        // A ring with one account is one person, who is the number's only user.
+        assert_eq!(family.allows("solo", ADA, SMS), partner != BOB, "{partner}");
     }
 }
 
@@ -180,8 +215,12 @@ fn upgraded_cluster_needs_approval_and_extends_only_bare_consents() {
 }
 
 #[test]
-fn new_address_keeps_a_resubscription() {
-    for (unsubscribed, subscribed) in [("ada@", "ada@"), ("ada@", ADA), ("ada", "ada@")] {
+fn new_address_keeps_a_resubscription_of_the_identifier_that_opted_out() {
+    for (unsubscribed, subscribed, reason) in [
+        ("ada@", "ada@", Reason::DefaultAllow),
+        ("ada@", ADA, Reason::OptedIn),
+        ("ada", "ada@", Reason::OptedOut),
+    ] {
         let mut family = Family::new();
         assert!(family.link("a", ADA));
         family.set(OptOut, "co", unsubscribed, EMAIL);
@@ -189,8 +228,9 @@ fn new_address_keeps_a_resubscription() {
         family.import_row("a", "ada@", EMAIL, true);
         let moved = "ada new@ +12025550101";
         assert!(family.link("a", moved));
-        assert_eq!(family.reason("a", moved, EMAIL), Reason::OptedIn, "{subscribed}");
-        assert!(!family.allows("a", "new@", EMAIL) && !family.allows("b", moved, EMAIL));
+        assert_eq!(family.reason("a", moved, EMAIL), reason, "{subscribed}");
+        assert_eq!(family.allows("a", "new@", EMAIL), reason != Reason::OptedOut);
+        assert!(!family.allows("b", moved, EMAIL));
         family.set(OptOut, "a", "ada@", EMAIL);
         assert!(!family.allows("a", moved, EMAIL));
     }
@@ -201,11 +241,11 @@ fn new_address_keeps_a_resubscription_that_linked_the_account() {
     let mut family = Family::after(&[(OptOut, "ada", EMAIL), (OptIn, "ada ada@", EMAIL)]);
     assert!(family.link("solo", "ada new@"));
     assert!(family.allows("solo", "ada new@", EMAIL));
-    assert_eq!(family.remaining("ada new@"), [(EMAIL.to_owned(), true, true)]);
+    assert_eq!(family.remaining("ada new@"), []);
     assert_eq!(family.remaining("ada@ new@"), family.remaining("ada new@"));
     family.0.put(Purpose { default_deny: true, ..purpose(EMAIL) }).unwrap();
-    assert!(!family.allows("solo", "ada new@", EMAIL));
-    assert_eq!(family.remaining("ada new@"), [(EMAIL.to_owned(), true, false)]);
+    assert_eq!(family.reason("solo", "ada new@", EMAIL), Reason::DefaultDeny);
+    assert_eq!(family.remaining("ada new@"), []);
 }
 
 #[test]
@@ -244,11 +284,11 @@ fn bounce_denies_only_its_address_in_every_brand() {
     family.link("a", ADA);
     let bounce = family.import_row("co", "ada@", "marketing", true);
     family.link("a", "ada new@");
-    assert_eq!(family.denied("ada@"), "co a b");
-    assert_eq!(family.denied("ada new@"), "");
+    assert_eq!(family.bounced("ada@"), "co a b");
+    assert_eq!([family.denied("ada new@"), family.bounced("ada new@")], ["", ""]);
     assert!(family.allows("a", ADA, SMS));
     family.undo(bounce);
-    assert_eq!(family.denied("ada@"), "");
+    assert_eq!([family.denied("ada@"), family.bounced("ada@")], ["", ""]);
 }
 
 #[test]
@@ -259,7 +299,8 @@ fn bounce_never_replaces_unsubscribe_on_the_same_list() {
         family.link("solo", "ada@ new@");
         assert_eq!(family.denied("new@"), "solo");
         family.undo(imports[usize::from(order[0])].clone());
-        assert_eq!([family.denied("ada@"), family.denied("new@")], ["solo", ""]);
+        assert_eq!(family.bounced("ada@"), "solo");
+        assert!(family.allows("solo", "new@", EMAIL));
     }
 }
 
@@ -290,15 +331,32 @@ fn declared_placeholder_does_not_deny_a_real_address() {
     family.play(&[(OptIn, BOB, "marketing"), (OptOut, "ada ada@ +12025550101 0", "marketing")]);
     assert!(family.allows("solo", BOB, EMAIL) && !family.allows("solo", ADA, EMAIL));
     assert!(!family.allows("solo", BOB, SMS) && !family.allows("solo", NUMBER, EMAIL));
+    assert!(family.allows("solo", "0 bob@", EMAIL) && !family.allows("solo", "0", EMAIL));
+    family.play(&[(OptOut, "0", EMAIL)]);
     assert!(!family.allows("solo", "0 bob@", EMAIL), "a built-in one could be a real ID");
 }
 
 #[test]
-fn separation_lasts_until_the_mark_ends() {
+fn separated_users_of_a_number_are_not_joined_again() {
     for (level, named) in [(19, "ada ada@"), (19, "bob bob@"), (19, ADA), (18, "ada ada@")] {
         let mut family = Family::at_level(level);
         family.play(&[(OptIn, ADA, EMAIL), (OptIn, BOB, EMAIL), (OptOut, "ada@", "marketing")]);
         family.raise();
+        assert!(!family.allows("solo", "bob bob@", EMAIL));
+        family.separate("solo", named);
+        assert!(family.link("solo", BOB) && family.link("solo", ADA));
+        assert!(family.allows("solo", "bob bob@", EMAIL) && !family.allows("solo", "ada", EMAIL));
+        assert!(family.allows("solo", BOB, EMAIL), "{named}");
+        assert!(!family.allows("solo", NUMBER, SMS), "Ada still uses the number");
+    }
+}
+
+#[test]
+fn separation_lasts_until_the_mark_ends_at_level_19() {
+    for (level, named) in [(19, "ada ada@"), (19, "bob bob@"), (19, ADA), (18, "ada ada@")] {
+        let mut family = Family::at_level(level);
+        family.play(&[(OptIn, ADA, EMAIL), (OptIn, BOB, EMAIL), (OptOut, "ada@", "marketing")]);
+        family.raise_to(19);
         family.separate("solo", named);
         assert!(family.link("solo", BOB) && family.link("solo", ADA));
         assert!(family.allows("solo", "bob bob@", EMAIL) && !family.allows("solo", "ada", EMAIL));
@@ -327,6 +385,23 @@ fn separation_leaves_mistyped_address_with_its_owner() {
 fn remaining_opt_outs_tell_whether_the_address_outranks_them() {
     let mut family =
         Family::after(&[(OptIn, ADA, EMAIL), (OptOut, "ada@", EMAIL), (OptIn, "ada", EMAIL)]);
+    assert_eq!(family.remaining("ada"), []);
+    family.play(&[(OptOut, "ada", EMAIL)]);
+    assert_eq!(family.remaining("ada@"), [(EMAIL.to_owned(), true, false)]);
+    family.play(&[(OptIn, "ada@", EMAIL)]);
+    assert_eq!(family.remaining("ada@"), [(EMAIL.to_owned(), false, true)]);
+    assert_eq!(family.remaining("ada"), [(EMAIL.to_owned(), true, true)]);
+    family.play(&[(OptIn, ADA, EMAIL)]);
+    family.import_row("solo", "ada@", EMAIL, true);
+    assert_eq!(family.remaining(ADA), []);
+    family.link("solo", "ada new@");
+    assert_eq!(family.remaining("ada new@"), []);
+}
+
+#[test]
+fn remaining_opt_outs_include_copies_at_level_19() {
+    let mut family = Family::at_level(19);
+    family.play(&[(OptIn, ADA, EMAIL), (OptOut, "ada@", EMAIL), (OptIn, "ada", EMAIL)]);
     assert_eq!(family.remaining("ada"), [(EMAIL.to_owned(), false, false)]);
     family.play(&[(OptIn, "ada@", EMAIL)]);
     assert_eq!(family.remaining("ada@"), [(EMAIL.to_owned(), false, true)]);
