@@ -17,6 +17,7 @@ mod identifier_types;
 mod imports;
 mod inheritance;
 mod journal_keys;
+mod latest;
 mod lists;
 mod log_time;
 mod members;

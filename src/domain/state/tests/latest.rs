@@ -1,0 +1,474 @@
+//! Tests for the parts of feature level 20 that the random histories do not cover: the upgrade,
+//! limits, changes of settings, spellings, retries and gates.
+
+use super::family::{Family, ns};
+use crate::Change::{OptIn, OptOut};
+use crate::{fixtures::*, *};
+
+const EMAIL: &str = "marketing.email";
+const SMS: &str = "marketing.sms";
+const NUMBER: &str = "+12025550101";
+const ADA: &str = "ada ada@ +12025550101";
+const BOB: &str = "bob bob@ +12025550101";
+
+impl Family {
+    fn upgrade(&mut self) {
+        self.raise();
+        assert_eq!(self.0.state.feature_level(), FEATURE_LEVEL);
+        self.scan();
+        self.assert_reproducible();
+    }
+
+    /// Asserts that both a snapshot and a replay of the events reproduce the state.
+    fn assert_reproducible(&self) {
+        let mut folded = State::default();
+        for event in &self.0.events {
+            folded.fold(event).unwrap();
+        }
+        assert_eq!([restored(&self.0.state).hash(), folded.hash()], [self.0.state.hash(); 2]);
+    }
+
+    /// Returns the kinds of an identifier's notices in `solo`, from the event at index `first`.
+    fn notices(&self, first: usize, who: &str) -> Vec<EventKind> {
+        let token = self.tokens("solo", who)[0].token;
+        let notices = self.0.events[first..].iter().filter(|event| {
+            matches!(event.derivation, Some(Derivation::Inherited | Derivation::Lifted))
+                && event.subjects().any(|one| one.token == token)
+        });
+        notices.map(|event| event.kind).collect()
+    }
+
+    fn missing_consents(&self, who: &str) -> Vec<PurposeName> {
+        let tokens = self.tokens("solo", who);
+        self.0.state.missing_consents(&ns("solo"), &tokens, &|_| true, Millis(self.0.now)).unwrap()
+    }
+
+    fn add_gpc_purpose(&mut self, purpose: &str) {
+        let purposes = names(&["sale", "sharing", "advertising.targeted", purpose]);
+        self.configure("solo", |settings| settings.gpc_purposes.clone_from(&purposes));
+    }
+}
+
+#[test]
+fn upgraded_ring_stays_one_person_and_follows_the_new_rules() {
+    let mut family = Family::at_level(19);
+    assert!(family.link("a", ADA) && family.link("a", "ada work@"));
+    family.out("a", "ada@");
+    family.set(OptOut, "a", "work@", "sale");
+    family.upgrade();
+    for who in ["ada", "ada@", "work@", NUMBER] {
+        assert_eq!([family.denied(who), family.denied_for(who, "sale")], ["a", "co a b"], "{who}");
+    }
+    family.opt_in("a", "ada@", 0);
+    assert_eq!(["ada", "work@", NUMBER].map(|who| family.denied(who)), [""; 3]);
+    family.out("a", "work@");
+    assert_eq!(family.denied("ada@"), "a");
+    family.assert_reproducible();
+}
+
+#[test]
+fn upgraded_household_stays_joined_and_each_member_opts_in_alone() {
+    let mut family = Family::at_level(19);
+    assert!(family.link("solo", ADA) && family.link("solo", BOB));
+    family.out("solo", "ada@");
+    family.upgrade();
+    family.opt_in("solo", "ada", 0);
+    assert_eq!(family.denied("ada@"), "solo", "an account in a household speaks for no address");
+    family.opt_in("solo", "ada@", 0);
+    assert_eq!([ADA, BOB, "bob@"].map(|who| family.denied(who)), ["", "solo", "solo"]);
+    family.opt_in("solo", "bob@", 0);
+    assert_eq!(family.denied(BOB), "");
+}
+
+#[test]
+fn upgraded_device_follows_its_owner_and_passes_nothing_back() {
+    let mut family = Family::at_level(19);
+    assert!(family.link("solo", "ada d:tv") && family.link("solo", "bob d:tv"));
+    family.set(OptOut, "solo", "ada", "*");
+    family.set(OptOut, "solo", "d:tv", "sharing");
+    family.upgrade();
+    assert_eq!([family.denied_for("d:tv", "sale"), family.denied("d:tv")], ["solo", ""]);
+    assert_eq!(["sale", "sharing"].map(|purpose| family.denied_for("bob", purpose)), [""; 2]);
+    family.set(OptIn, "solo", "ada", "*");
+    assert_eq!(["sale", "sharing"].map(|purpose| family.denied_for("d:tv", purpose)), ["", "solo"]);
+}
+
+#[test]
+fn bare_token_of_upgraded_device_joins_nobody() {
+    let mut family = Family::at_level(19);
+    assert!(family.link("solo", "ada d:tv") && family.link("solo", "bob d:tv"));
+    family.upgrade();
+    family.out("solo", "ada");
+    let first = family.0.events.len();
+    let tokens =
+        vec![SubjectToken::new(IdentifierType::NONE, family.tokens("solo", "d:tv")[0].token)];
+    assert_eq!(
+        decide(&family.0.state, "solo", &tokens, EMAIL).unwrap().reason,
+        Reason::DefaultAllow
+    );
+    let set = SetPreference { tokens, ..family.request(OptOut, "solo", "d:tv") };
+    family.send(Body::SetPreference(set)).unwrap();
+    assert_eq!(["d:tv", "bob"].map(|who| family.denied(who)), ["solo", ""]);
+    assert_eq!(family.notices(first, "bob"), []);
+}
+
+#[test]
+fn upgrade_turns_orphaned_copy_into_statement() {
+    // Before feature level 17, an opt-in replaced the opt-out from which a copy came.
+    let mut family = Family::at_level(16);
+    assert!(family.link("solo", "ada@ work@"));
+    family.out("solo", "ada@");
+    family.opt_in("solo", "ada@", 0);
+    family.raise_to(19);
+    assert_eq!(["ada@", "work@"].map(|who| family.denied(who)), ["", "solo"]);
+    let first = family.0.events.len();
+    family.upgrade();
+    assert!(family.0.events[first..].iter().any(|one| one.derivation == Some(Derivation::Kept)));
+    assert_eq!(["ada@", "work@"].map(|who| family.denied(who)), ["", "solo"]);
+    family.unlink("solo", "ada@", false);
+    assert_eq!(family.denied("work@"), "solo");
+}
+
+#[test]
+fn undo_after_upgrade_splits_list_ring_into_remaining_rows() {
+    let mut family = Family::at_level(19);
+    family.import("solo", "ada ada@", EMAIL);
+    family.import("solo", "bob bob@", SMS);
+    let wrong = family.import("solo", "ada@ bob", "sale");
+    family.upgrade();
+    assert_eq!([family.denied("bob@"), family.denied_for("ada", SMS)], ["solo"; 2]);
+    let first = family.0.events.len();
+    family.undo(wrong);
+    assert_eq!([family.denied("bob@"), family.denied_for("ada", SMS)], [""; 2]);
+    assert_eq!([family.denied("ada"), family.denied_for("bob@", SMS)], ["solo"; 2]);
+    assert!(family.notices(first, "bob@").contains(&EventKind::Released));
+    family.set(OptOut, "solo", "ada@", "sale");
+    assert_eq!(["ada", "bob"].map(|who| family.denied_for(who, "sale")), ["solo", ""]);
+    family.assert_reproducible();
+}
+
+#[test]
+fn conversion_resumes_from_snapshot_between_batches() {
+    let people = limits::CONVERSION_WORK / limits::CONVERSION_WORK_PER_COPY * 3 / 2;
+    let mut family = Family::at_level(16);
+    for n in 0..people {
+        assert!(family.link("solo", &format!("c{n} c{n}@")));
+        family.out("solo", &format!("c{n}"));
+        family.opt_in("solo", &format!("c{n}"), 0);
+    }
+    family.raise();
+    assert!(family.0.state.is_converting());
+    assert_eq!(family.0.state.feature_level(), 19);
+    assert!(family.link("solo", ADA));
+    family.out("solo", "ada");
+
+    let mut resumed = Family(StateHarness { state: restored(&family.0.state), ..family.0.clone() });
+    family.raise();
+    resumed.raise();
+    assert_eq!(resumed.0.events, family.0.events);
+    assert_eq!(resumed.0.state.hash(), family.0.state.hash());
+    assert!(!resumed.0.state.is_converting());
+    assert_eq!(resumed.0.state.feature_level(), FEATURE_LEVEL);
+    assert_eq!(resumed.denied("ada@"), "solo");
+    for n in 0..people {
+        let reasons = ["", "@"].map(|end| resumed.reason("solo", &format!("c{n}{end}"), EMAIL));
+        assert_eq!(reasons, [Reason::OptedIn, Reason::OptedOut], "{n}");
+    }
+}
+
+#[test]
+fn link_limit_keeps_opt_outs_in_both_directions() {
+    let mut family = Family::new();
+    assert!(family.link("solo", "ada +12025550101"));
+    family.set(OptOut, "solo", "ada", EMAIL);
+    family.set(OptOut, "solo", NUMBER, SMS);
+    for n in 0..limits::MAX_TIES {
+        assert!(family.link("solo", &format!("c{n} {NUMBER}")));
+    }
+    assert_eq!([family.denied(NUMBER), family.denied_for("ada", SMS)], ["solo"; 2]);
+    assert_eq!(family.denied("c0"), "", "a kept opt-out is not anonymous");
+    for (who, expected) in [("ada", ""), ("c0", "solo")] {
+        family.set(OptOut, "solo", who, "sale");
+        assert_eq!(family.denied_for(NUMBER, "sale"), expected, "{who}");
+    }
+    family.assert_reproducible();
+}
+
+#[test]
+fn identifier_limit_keeps_opt_outs_in_both_directions() {
+    let mut family = Family::new();
+    family.out("solo", "c0@");
+    family.set(OptOut, "solo", "ada@", "sale");
+    for n in 0..limits::MAX_IDENTIFIERS + 2 {
+        assert!(family.link("solo", &format!("ada@ c{n}@")));
+    }
+    family.set(OptOut, "solo", "ada@", "sharing");
+    for n in 0..limits::MAX_IDENTIFIERS + 2 {
+        let denied = [EMAIL, "sale", "sharing"].map(|to| family.denied_for(&format!("c{n}@"), to));
+        assert_eq!(denied, ["solo", "solo", if n < 3 { "" } else { "solo" }], "{n}");
+    }
+    let anomalies = family.0.events.iter().filter(|event| {
+        matches!(&event.detail, Detail::Anomaly(one) if one.kind == AnomalyKind::SharedIdentifier)
+    });
+    assert_eq!(anomalies.count(), 1);
+    family.assert_reproducible();
+}
+
+#[test]
+fn imported_row_does_not_join_people_over_the_identifier_limit() {
+    let mut family = Family::new();
+    for n in 1..limits::MAX_IDENTIFIERS {
+        assert!(family.link("solo", &format!("ada@ c{n}@")));
+    }
+    family.import("solo", "ada@ bob@", "sale");
+    family.out("solo", "ada@");
+    assert_eq!(["c1@", "bob@"].map(|who| family.denied_for(who, "sale")), ["solo"; 2]);
+    assert_eq!(["c1@", "bob@"].map(|who| family.denied(who)), ["solo", ""]);
+}
+
+#[test]
+fn crowd_of_six_frees_only_those_with_their_own_consent() {
+    let mut family = Family::new();
+    family.opt_in("solo", "c1 own@", 0);
+    family.out("solo", "c0");
+    for n in 0..6 {
+        assert!(family.link("solo", &format!("c{n} office@")));
+        if n > 0 {
+            assert_eq!(family.allows("solo", "c1 own@", EMAIL), n >= limits::CROWD, "{n}");
+        }
+    }
+    assert_eq!(["c0", "c5", "office@"].map(|who| family.denied(who)), ["solo"; 3]);
+    family.opt_in("solo", "c5", 0);
+    assert_eq!(["c5", "c4", "office@"].map(|who| family.denied(who)), ["", "solo", "solo"]);
+    family.mark("solo", "office@", Mark::Personal);
+    assert_eq!(family.denied("c1 own@"), "solo");
+}
+
+#[test]
+fn new_gpc_purpose_applies_to_earlier_signals_and_devices_at_once() {
+    let mut family = Family::new();
+    assert!(family.link("solo", "ada ada@") && family.link("solo", "bob d:tv"));
+    family.signal("solo", "ada");
+    family.signal("solo", "cy");
+    family.set(OptIn, "solo", "cy", EMAIL);
+    family.out("solo", "bob");
+    let denied = |family: &Family| ["ada", "ada@", "d:tv", "cy"].map(|who| family.denied(who));
+    assert_eq!(denied(&family), [""; 4]);
+    let first = family.0.events.len();
+    family.add_gpc_purpose(EMAIL);
+    assert_eq!(denied(&family), ["solo", "solo", "solo", ""]);
+    family.scan();
+    for who in ["ada", "ada@", "d:tv"] {
+        assert_eq!(family.notices(first, who), [EventKind::OptOut], "{who}");
+    }
+}
+
+#[test]
+fn new_linked_type_applies_at_once_in_both_directions() {
+    let mut family = Family::new();
+    assert!(family.link("solo", "ada@ card=7") && family.link("solo", "work@ card=7"));
+    family.opt_in("solo", "work@", 0);
+    family.out("solo", "ada@");
+    assert_eq!(family.denied("work@"), "");
+    for (types, expected, notice) in [
+        ("email phone account card", "solo", EventKind::OptOut),
+        ("email phone account", "", EventKind::Released),
+    ] {
+        let first = family.0.events.len();
+        family.configure("solo", |settings| {
+            settings.linked_types = types.split(' ').map(|name| name.parse().unwrap()).collect();
+        });
+        assert_eq!(family.denied("work@"), expected);
+        family.scan();
+        assert_eq!(family.notices(first, "work@"), [notice]);
+    }
+}
+
+#[test]
+fn new_consent_text_revives_linked_opt_out() {
+    let text = |version: &str| Purpose { consent_text: version.to_owned(), ..purpose(EMAIL) };
+    let mut family = Family::new();
+    assert!(family.link("solo", "ada@ work@"));
+    family.out("solo", "ada@");
+    family.opt_in("solo", "ada@", 0);
+    family.0.put(text("first")).unwrap();
+    family.scan();
+    assert_eq!(family.notices(0, "work@"), [EventKind::OptOut, EventKind::Released]);
+    assert_eq!(family.denied("work@"), "");
+    let first = family.0.events.len();
+    family.0.put(text("second")).unwrap();
+    assert_eq!(family.denied("work@"), "solo");
+    family.scan();
+    assert_eq!(family.notices(first, "work@"), [EventKind::OptOut]);
+    family.assert_reproducible();
+}
+
+#[test]
+fn alternate_spelling_is_the_same_account() {
+    const SPELLING: &str = "gid://shopify/Customer/7000000000102";
+    let mut family = Family::at_level(18);
+    family.out("solo", SPELLING);
+    family.upgrade();
+    assert!(family.tokens("solo", SPELLING).iter().any(|one| one.role == TokenRole::Alternate));
+    assert!(family.link("solo", &format!("{SPELLING} ada@")));
+    assert_eq!(["7000000000102", "ada@"].map(|who| family.denied(who)), ["solo"; 2]);
+    family.out("solo", "ada@");
+    family.opt_in("solo", SPELLING, 0);
+    assert_eq!(family.reason("solo", "ada@", EMAIL), Reason::DefaultAllow, "it is no household");
+    assert_eq!(family.denied("7000000000102"), "");
+}
+
+#[test]
+fn alias_shares_opt_outs_and_links_but_no_earlier_consent() {
+    let mut family = Family::new();
+    family.0.put(Purpose { default_deny: true, ..purpose("games") }).unwrap();
+    family.out("solo", "patron=77");
+    family.set(OptIn, "solo", "patron=77", "games");
+    assert!(family.link("solo", "77 ada@"));
+    family.configure("solo", |settings| {
+        settings.types = TypeSettings::parse(&[], &["patron=account".to_owned()]).unwrap();
+    });
+    assert_eq!(family.denied("77"), "solo");
+    assert_eq!(family.reason("solo", "77", "games"), Reason::DefaultDeny);
+    family.set(OptOut, "solo", "patron=77", "sale");
+    assert_eq!([family.denied("ada@"), family.denied_for("ada@", "sale")], ["solo"; 2]);
+    family.opt_in("solo", "77", 0);
+    assert_eq!(["patron=77", "ada@"].map(|who| family.denied(who)), [""; 2]);
+}
+
+#[test]
+fn anonymous_repeat_of_built_in_placeholder_is_recorded() {
+    let mut family = Family::new();
+    family.out("solo", "0 ada@");
+    family.out("solo", "0");
+    assert_eq!(family.denied("0 bob@"), "solo");
+}
+
+#[test]
+fn retry_of_opt_out_with_exception_keeps_the_exception() {
+    let mut family = Family::new();
+    assert!(family.link("solo", ADA));
+    let set = SetPreference { denied: names(&["*"]), ..family.request(OptIn, "solo", "ada ada@") };
+    let reasons = |family: &Family| [EMAIL, SMS].map(|purpose| family.reason("solo", ADA, purpose));
+    let reply = family.send(Body::SetPreference(set.clone()));
+    assert_eq!(reasons(&family), [Reason::OptedIn, Reason::OptedOut]);
+    let events = family.0.events.len();
+    assert_eq!(family.send(Body::SetPreference(set.clone())), reply);
+    assert_eq!(reasons(&family), [Reason::OptedIn, Reason::OptedOut]);
+    assert_eq!(family.0.events.len(), events);
+
+    family.out("solo", "ada@");
+    family.send(Body::SetPreference(set)).unwrap();
+    assert_eq!(reasons(&family), [Reason::OptedOut; 2], "a retry renews no opt-in");
+}
+
+#[test]
+fn missing_consents_lists_purposes_that_only_the_old_address_has() {
+    let mut family = Family::new();
+    family.0.put(Purpose { default_deny: true, ..purpose(EMAIL) }).unwrap();
+    family.set(OptIn, "solo", ADA, SMS);
+    assert_eq!(family.missing_consents(ADA), []);
+    family.opt_in("solo", "ada@", 0);
+    let moved = "ada new@ +12025550102";
+    assert!(family.link("solo", moved));
+    assert_eq!(family.missing_consents(moved), names(&[EMAIL]), "texts need no consent");
+    assert_eq!(family.missing_consents(ADA), []);
+    family.out("solo", "new@");
+    assert_eq!(family.missing_consents(moved), [], "the person has opted out");
+    family.opt_in("solo", "new@", 0);
+    assert_eq!(family.missing_consents(moved), []);
+}
+
+/// A gate that subscribes to all purposes in `solo`.
+struct Gate {
+    subscription: Subscription,
+    change_log: ChangeLog,
+    replica: PartialReplica,
+    index: u64,
+}
+
+impl Gate {
+    fn register(family: &mut Family) -> Self {
+        let subscription = Subscription { namespaces: vec![ns("solo")], purposes: names(&["*"]) };
+        let mut change_log = ChangeLog::default();
+        let register = ChangeGates { register: Some(1), ..Default::default() };
+        let command = family.0.command(Body::ChangeGates(register));
+        change_log.record(family.0.state.apply_at(1, &[command]).1);
+        let position = change_log.last_position().unwrap();
+        let pieces: Vec<_> = family.0.state.gate_snapshot(&subscription, 1_000, position).collect();
+        let mut replica = PartialReplica::new(subscription.clone(), pieces[0].rows, 1_000);
+        for piece in pieces {
+            replica.apply(piece.changes.unwrap()).unwrap();
+        }
+        Self { subscription, change_log, replica, index: 1 }
+    }
+
+    /// Runs a step on the cluster, and applies its changes to the replica.
+    fn follow(&mut self, family: &mut Family, step: impl FnOnce(&mut Family)) {
+        let mut state = family.0.state.clone();
+        family.0.log = Some(Vec::new());
+        step(family);
+        self.index += 1;
+        self.change_log.record(state.apply_at(self.index, &family.0.log.take().unwrap()).1);
+        let position = self.replica.position().unwrap();
+        let changes = self.change_log.changes_since(&state, &self.subscription, position);
+        self.replica.apply(changes.unwrap()).unwrap();
+    }
+
+    /// Returns the reason of a local decision, which must be the node's.
+    fn reason(&self, family: &Family, who: &str, purpose: &str) -> Option<Reason> {
+        let verdict = self.replica.decide(&DecisionQuery {
+            namespace: &ns("solo"),
+            tokens: &family.tokens("solo", who),
+            purpose: &name(purpose),
+            service: &service("shop"),
+            schema_version: 0,
+            min_revision: 0,
+            at: Millis(family.0.now),
+            region: None,
+        })?;
+        assert_eq!(verdict.reason, family.reason("solo", who, purpose), "{who}");
+        Some(verdict.reason)
+    }
+}
+
+#[test]
+fn gate_forwards_until_the_scan_ends() {
+    let mut family = Family::new();
+    assert!(family.link("solo", "bob d:tv"));
+    family.out("solo", "bob");
+    family.scan();
+    let mut gate = Gate::register(&mut family);
+    let reasons =
+        |gate: &Gate, family: &Family| ["d:tv", "cy"].map(|who| gate.reason(family, who, EMAIL));
+    assert_eq!(reasons(&gate, &family), [Some(Reason::DefaultAllow); 2]);
+    gate.follow(&mut family, |family| family.add_gpc_purpose(EMAIL));
+    for batch in family.scan_batches() {
+        assert_eq!(reasons(&gate, &family), [None; 2]);
+        gate.follow(&mut family, |family| assert!(family.send(batch).is_ok()));
+    }
+    assert_eq!(reasons(&gate, &family), [Some(Reason::OptedOut), Some(Reason::DefaultAllow)]);
+}
+
+#[test]
+fn gate_decides_whole_customer_records_locally() {
+    let mut family = Family::new();
+    family.scan();
+    let mut gate = Gate::register(&mut family);
+    gate.follow(&mut family, |family| assert!(family.link("solo", ADA)));
+    assert_eq!(gate.reason(&family, ADA, EMAIL), Some(Reason::DefaultAllow));
+    for (change, who, purpose, reason) in [
+        (OptIn, ADA, EMAIL, Reason::OptedIn),
+        (OptOut, "ada@", EMAIL, Reason::OptedOut),
+        (OptIn, "ada@", EMAIL, Reason::OptedIn),
+        (OptOut, "ada", EMAIL, Reason::OptedOut),
+        (OptIn, ADA, EMAIL, Reason::OptedIn),
+        (OptOut, NUMBER, SMS, Reason::OptedOut),
+        (OptIn, ADA, SMS, Reason::OptedIn),
+    ] {
+        gate.follow(&mut family, |family| {
+            assert!(family.set(change, "solo", who, purpose).changed)
+        });
+        assert_eq!(gate.reason(&family, ADA, purpose), Some(reason), "{change:?} by {who}");
+    }
+}
