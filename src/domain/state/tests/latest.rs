@@ -94,7 +94,7 @@ fn upgraded_device_follows_its_owner_and_passes_nothing_back() {
 }
 
 #[test]
-fn bare_token_of_upgraded_device_joins_nobody() {
+fn bare_token_of_upgraded_device_does_not_join_owners() {
     let mut family = Family::at_level(19);
     assert!(family.link("solo", "ada d:tv") && family.link("solo", "bob d:tv"));
     family.upgrade();
