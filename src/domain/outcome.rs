@@ -21,7 +21,7 @@ pub struct Recorded {
     pub changed: bool,
     /// When the leader received the request that produced the event.
     pub received_at: Millis,
-    /// Whether the change joined two accounts through a shared address or phone number.
+    /// Whether the change joined two accounts through a shared address.
     pub joined_accounts: bool,
 }
 

@@ -64,8 +64,9 @@ impl TypeRules {
                 identifier_type: name.to_owned(),
                 nearest_type: synonym.to_owned(),
                 message: format!(
-                    "the identifier type `{name}` does not match the opt-outs under `{synonym}`; \
-                     add an alias if both name the same IDs, and otherwise declare both"
+                    "the identifier type `{name}` is separate from `{synonym}`, so the same ID does \
+                     not match under both; add an alias if both name the same IDs, and otherwise \
+                     declare both"
                 ),
             };
         }

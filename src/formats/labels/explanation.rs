@@ -93,7 +93,8 @@ impl ExplainedCheck<'_> {
             "" => String::new(),
             list => format!(" on the list {list}"),
         };
-        format!("The {kind} {} from {at}{list}", self.title(&statement.purpose))
+        let whose = if statement.inferred { "Another person's" } else { "The" };
+        format!("{whose} {kind} {} from {at}{list}", self.title(&statement.purpose))
     }
 
     /// Describes the deciding statement.
@@ -109,6 +110,10 @@ impl ExplainedCheck<'_> {
         };
         let purpose = self.title(&statement.purpose);
         let event = match statement.kind() {
+            Kind::Signal if statement.inferred => {
+                format!("Another person's browser sent Global Privacy Control against {purpose}")
+            }
+            _ if statement.inferred => format!("Another person opted out of {purpose}"),
             Kind::Unspecified | Kind::OptOut => format!("The person opted out of {purpose}"),
             Kind::Signal => {
                 format!("The person's browser sent Global Privacy Control against {purpose}")
@@ -244,9 +249,10 @@ impl ExplainedCheck<'_> {
 /// Describes where and how a statement was recorded.
 fn origin(statement: &Statement) -> Vec<String> {
     let Statement { linked_type, namespace, list, service, .. } = statement;
+    let whose = if statement.inferred { "the other person's" } else { "a linked" };
     let mut places = String::new();
     for (name, place) in [
-        (linked_type, format!(" for a linked {}", identifier_noun(linked_type))),
+        (linked_type, format!(" for {whose} {}", identifier_noun(linked_type))),
         (namespace, format!(" in the namespace {namespace}")),
         (list, format!(" on the list {list}")),
         (service, format!(" by the service {service}")),
@@ -254,7 +260,8 @@ fn origin(statement: &Statement) -> Vec<String> {
         places.extend((!name.is_empty()).then_some(place));
     }
     let mut all = Vec::new();
-    if statement.inherited && linked_type.is_empty() && namespace.is_empty() {
+    if statement.inherited && !statement.inferred && linked_type.is_empty() && namespace.is_empty()
+    {
         all.push("It was inherited from another identifier or a related namespace.".to_owned());
     }
     all.extend((!places.is_empty()).then(|| format!("It was recorded{places}.")));
@@ -271,7 +278,12 @@ fn origin(statement: &Statement) -> Vec<String> {
         statement.partial_match.then_some(
             "It matches only in part, such as by the last ten digits or without leading zeros.",
         ),
-        statement.several_accounts.then_some(
+        statement.inferred.then_some(
+            "It counts because both use the same phone number or other identifier, and this person \
+             has not consented. If they are different people, mark that identifier with `refrain \
+             identifiers mark shared`.",
+        ),
+        (statement.several_accounts && !statement.inferred).then_some(
             "The links join several accounts, so it may come from another person who shares an \
              address. In that case, unlink the two instead.",
         ),

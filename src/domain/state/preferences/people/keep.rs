@@ -1,5 +1,6 @@
 //! Records the opt-outs that a removal would end as statements of those whom they denied (rule 8).
 
+use std::cmp::Reverse;
 use std::slice::from_ref;
 
 use super::derived::{Derived, Source};
@@ -9,7 +10,7 @@ use crate::decision::{Author, Check, Choice, ChoiceKind, Id, Origin};
 use crate::registry::PurposeId;
 
 use crate::state::{Key, State, apply::Apply, registry::NamespaceId};
-use crate::{Derivation, IdentifierType, Rejection, SubjectToken};
+use crate::{Derivation, IdentifierType, Millis, Rejection, SubjectToken, Token};
 
 /// Returns the opt-outs that deny a purpose itself.
 fn opt_outs(check: Check<'_>, purpose: PurposeId) -> Vec<&Choice> {
@@ -23,59 +24,74 @@ impl State {
         let namespace = web.namespace;
         let before = web.check(self, from_ref(&id), after.log_time);
         let purposes = web.turning_points(self);
+        let has_left = self.namespaces.parent(namespace) != after.namespaces.parent(namespace);
         for token in web.tokens(self, id) {
-            let is_borrowed = self.shared_token(namespace, &token) == Some(token.token);
-            let has_left = self.namespaces.parent(namespace) != after.namespaces.parent(namespace);
-            if is_borrowed && has_left {
+            if has_left && self.shared_token(namespace, &token) == Some(token.token) {
                 continue;
             }
             let token = after.extended(namespace, token.without_parent());
             let now =
                 after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);
-            let remaining = now.check(after, &now.named, after.log_time);
-            let own_key = Key::new(namespace, token.token);
-
             let mut kept: Vec<Source> = Vec::new();
             for &purpose in &purposes {
-                let remains = |lost: &Choice| {
-                    let mut others = opt_outs(remaining, purpose).into_iter();
-                    let is_lasting = |one: &Choice| {
-                        let is_parents = one.origin == Origin::Parent
-                            && lost.origin != Origin::Here
-                            && one.record.is_kept()
-                            && now.find(one.key.token()) == now.named.first().copied();
-                        (one.key == own_key || is_parents) && one.purpose() == purpose
-                    };
-
-                    others.any(|one| one.at == lost.at || one.at > lost.at && is_lasting(one))
-                        || after.is_forgotten_since(namespace, token.token, lost.at)
-                        || kept.iter().any(|one| {
-                            one.time() >= lost.at
-                                && self.registry.covers(one.topic.purpose, purpose)
-                        })
-                };
-                let lost = opt_outs(before, purpose).into_iter().filter(|one| !remains(one));
-                if let Some(lost) = lost.max_by_key(|one| (one.at, one.record.revision())) {
+                let mut earlier = opt_outs(before, purpose);
+                earlier.retain(|one| !after.is_forgotten_since(namespace, token.token, one.at));
+                earlier.sort_by_key(|one| Reverse((one.at, one.record.revision())));
+                for lost in earlier {
                     for part in self.wholly_denied(before, lost, purpose, &purposes) {
-                        let mut source = Source::of_choice(self, namespace, lost, part);
-                        // It stays anonymous only if the identifier had it in a relative.
-                        source.from_parent = lost.author == Author::Anonymous
-                            && web.people[id].choices.iter().any(|one| std::ptr::eq(one, lost));
-                        // An opt-in that left the opt-out in effect must not revoke its part.
-                        let mut opt_ins = web.people[id].choices_of(ChoiceKind::OptIn);
-                        source.topic.is_part = (part != lost.purpose() || lost.record.is_part())
-                            && !opt_ins.any(|one| {
-                                one.origin == Origin::Here
-                                    && one.at > lost.at
-                                    && before.is_valid(one, part)
-                            });
-
-                        kept.push(source);
+                        let is_kept = kept.iter().any(|one| {
+                            self.registry.covers(one.topic.purpose, part)
+                                && self.outlasts((one.time(), one.topic.purpose), lost)
+                        });
+                        if !is_kept && !after.still_has(&now, token.token, lost, part) {
+                            kept.push(self.kept_from(before, namespace, lost, part));
+                        }
                     }
                 }
             }
             kept.iter().for_each(|source| changes.set_always(namespace, &token, source));
         }
+    }
+
+    /// Returns whether every opt-in that revokes an opt-out of this date and purpose revokes `lost`.
+    fn outlasts(&self, (at, purpose): (Millis, PurposeId), lost: &Choice) -> bool {
+        at == lost.at || at > lost.at && self.registry.covers(lost.purpose(), purpose)
+    }
+
+    /// Returns whether the web's token is denied by `lost`, or has a newer opt-out for good.
+    fn still_has(&self, web: &Web, token: Token, lost: &Choice, purpose: PurposeId) -> bool {
+        let is_lasting = |one: &Choice| {
+            one.key == Key::new(web.namespace, token)
+                || one.origin == Origin::Parent
+                    && lost.origin != Origin::Here
+                    && one.record.is_kept()
+                    && web.find(one.key.token()) == web.named.first().copied()
+        };
+        opt_outs(web.check(self, &web.named, self.log_time), purpose).into_iter().any(|one| {
+            (one.at == lost.at || is_lasting(one)) && self.outlasts((one.at, one.purpose()), lost)
+        })
+    }
+
+    /// Returns the statement that replaces `lost` for one purpose of the checked identifier.
+    fn kept_from(
+        &self,
+        check: Check<'_>,
+        namespace: NamespaceId,
+        lost: &Choice,
+        part: PurposeId,
+    ) -> Source {
+        let own = &check.people[check.named[0]];
+        let mut source = Source::of_choice(self, namespace, lost, part);
+        // It stays anonymous only if the identifier had it in a relative.
+        source.from_parent = lost.author == Author::Anonymous
+            && own.choices.iter().any(|one| std::ptr::eq(one, lost));
+        // An opt-in that left the opt-out in effect must not revoke its part.
+        let would_revoke = |one: &Choice| {
+            one.origin == Origin::Here && one.at > lost.at && check.is_valid(one, part)
+        };
+        source.topic.is_part = (part != lost.purpose() || lost.record.is_part())
+            && !own.choices_of(ChoiceKind::OptIn).any(would_revoke);
+        source
     }
 
     /// Divides a denied purpose into the broadest ones whose opt-out would deny nothing else.

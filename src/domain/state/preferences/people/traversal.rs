@@ -66,6 +66,12 @@ impl Search<'_> {
         }
         let mut attachments: SmallVec<_, 2> = records.attachments(token).collect();
         attachments.sort_unstable_by_key(|(key, _)| *key);
+        if !attachments.is_empty()
+            && let Some(device) = records.attached_device(token)
+        {
+            self.adopt_type(index, &device);
+        }
+
         for (key, ends) in attachments {
             if let Some((owner, _)) = self.locate(key.namespace()) {
                 self.web.edges.extend(ends.iter().map(|end| edge(key, owner, end.subject(key))));

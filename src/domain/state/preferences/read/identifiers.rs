@@ -43,6 +43,13 @@ impl State {
                     || !is_hidden(one)
                         && (!is_sent || self.is_stored(one) && one.role != TokenRole::Alias)
             });
+            // An extended token stands for both of its parts.
+            for own in sent.iter().filter(|own| own.parent_token.is_some()) {
+                if let Some(at) = person.iter().position(|one| one.token == own.token) {
+                    person[at].parent_token = own.parent_token;
+                    person.retain(|one| own.parts().skip(1).all(|part| part != one.token));
+                }
+            }
             person.truncate(limits::MAX_LINKED_TOKENS);
             seen.extend(members);
             persons.push(person);

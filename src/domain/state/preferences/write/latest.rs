@@ -37,7 +37,7 @@ impl State {
                     StatementKind::OptOut | StatementKind::SignalOptOut
                         if !with_person.contains(&subject.token)
                             && !record.is_anonymous()
-                            && self.has_users(&web, subject) =>
+                            && Self::may_be_shared(&web, subject) =>
                     {
                         false
                     }
@@ -112,8 +112,11 @@ impl State {
         found.copied()
     }
 
-    fn has_users(&self, web: &Web, subject: &SubjectToken) -> bool {
-        web.find(subject.token).is_some_and(|id| !web.people[id].is_personal())
+    /// Returns whether it matters that a request names an identifier without a person. A built-in
+    /// placeholder has no links, and has its ordinary type when it is alone.
+    fn may_be_shared(web: &Web, subject: &SubjectToken) -> bool {
+        let found = web.find(subject.token).map(|id| &web.people[id]);
+        found.is_some_and(|one| !one.is_personal() || one.links.is_empty())
     }
 
     /// Returns whether any identifier in the web's check is denied on its own.

@@ -23,6 +23,7 @@ pub fn purpose_name(purpose: steps::Purpose) -> PurposeName {
         steps::Purpose::Marketing => "marketing",
         steps::Purpose::Mail => "marketing.email",
         steps::Purpose::Sms => "marketing.sms",
+        steps::Purpose::Calls => "marketing.phone",
         steps::Purpose::Profiling => "profiling",
         steps::Purpose::Analytics => "analytics",
         steps::Purpose::Service => "service",

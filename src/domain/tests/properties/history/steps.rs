@@ -91,7 +91,7 @@ impl Id {
     }
 }
 
-/// A purpose. `Mail` and `Sms` are the children of `Marketing`.
+/// A purpose. `Mail`, `Sms` and `Calls` are the children of `Marketing`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     All,
@@ -99,6 +99,8 @@ pub enum Purpose {
     Mail,
     /// Denied by default in the EU.
     Sms,
+    /// No random history names it.
+    Calls,
     /// Denied by default.
     Profiling,
     /// No random history names it.
@@ -116,8 +118,7 @@ pub const GPC_PURPOSE: Purpose = Purpose::Marketing;
 impl Purpose {
     /// Returns whether `other` is this purpose or one of its descendants.
     pub fn covers(self, other: Self) -> bool {
-        self == other
-            || matches!((self, other), (Self::All, _) | (Self::Marketing, Self::Mail | Self::Sms))
+        self == other || self == Self::All || self.children().contains(&other)
     }
 
     pub fn overlaps(self, other: Self) -> bool {
@@ -126,13 +127,13 @@ impl Purpose {
 
     /// Returns the children of a purpose that can be checked.
     pub fn children(self) -> &'static [Self] {
-        if self == Self::Marketing { &[Self::Mail, Self::Sms] } else { &[] }
+        if self == Self::Marketing { &[Self::Mail, Self::Sms, Self::Calls] } else { &[] }
     }
 
     pub fn deciding_type(self) -> Option<Type> {
         match self {
             Self::Mail => Some(Type::Email),
-            Self::Sms => Some(Type::Phone),
+            Self::Sms | Self::Calls => Some(Type::Phone),
             Self::All | Self::Marketing | Self::Profiling | Self::Analytics | Self::Service => None,
         }
     }

@@ -3,6 +3,7 @@
 
 use super::sources::newest;
 use crate::state::preferences::people::derived::{Derived, Source};
+use crate::state::preferences::store::record::StatementKind;
 use crate::state::preferences::{Key, Statement, people::graph::Graph};
 use crate::state::{State, apply::Apply};
 use crate::{Derivation, IdentifierType, Rejection, SubjectToken, limits};
@@ -18,7 +19,10 @@ impl State {
     fn unsupported_copies(&self, graph: &Graph) -> Derived {
         let statements = |at: usize| {
             let mut all = graph.members[at].records(self);
-            all.retain(|(_, record)| !record.kind().is_linked());
+            for (_, record) in all.iter_mut().filter(|(_, record)| record.kind().is_linked()) {
+                *record = record.with_kind(StatementKind::Inherited);
+            }
+
             all
         };
         let mut changes = Derived::default();
@@ -62,7 +66,9 @@ impl Apply<'_> {
                 let state = &*self.state;
                 if state.records.get(&key).iter().any(Statement::is_notice) {
                     // Only links store a token's type.
-                    let token = [SubjectToken::new(IdentifierType::NONE, key.token())];
+                    let untyped = || SubjectToken::new(IdentifierType::NONE, key.token());
+                    let token =
+                        [state.records.attached_device(key.token()).unwrap_or_else(untyped)];
                     let id = state.namespaces.owner(key.namespace());
                     let graph = Graph::new(state, id, &token, &[]).with_devices(state);
                     work += limits::CONVERSION_WORK_PER_COPY;

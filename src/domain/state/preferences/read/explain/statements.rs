@@ -18,7 +18,7 @@ impl Subject<'_> {
         of: &Denial<'_>,
     ) -> Option<v1::Statement> {
         let mut statement = self.statement(evaluation, (of.holder, of.choice), of.denied)?;
-        statement.of_other_person = of.is_inferred && !statement.linked_type.is_empty();
+        statement.inferred = of.is_inferred;
         // A relative's opt-out, or one that reaches a device, counts only for some purposes.
         let is_device = self.web.people[of.denied].kind == Kind::Device && of.holder != of.denied;
         let people = &self.web.people;

@@ -89,6 +89,14 @@ impl Records {
         all.map(|(key, ends)| (*key, &ends[..]))
     }
 
+    /// Returns the token with its type and role, if it is an attached device. Only its owners store them.
+    pub fn attached_device(&self, token: Token) -> Option<SubjectToken> {
+        let (key, ends) = self.attachments(token).min_by_key(|(key, _)| *key)?;
+        let owner = ends.iter().find(|end| end.is_owner())?.subject(key).token;
+        let owner = Key::new(key.namespace(), owner);
+        Some(self.ends(owner).iter().find(|end| end.token == token.bytes)?.subject(owner))
+    }
+
     /// Returns the ends of a key's attachments, starting with the least recently named.
     fn ends(&self, key: Key) -> &[Attached] {
         self.token_shard(key.token()).devices.get(&key).map_or(&[], |ends| ends)

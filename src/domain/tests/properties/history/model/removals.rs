@@ -6,11 +6,12 @@ use super::view::View;
 use super::{Kind, Model, Request, Statement, Token};
 
 /// The purposes that an opt-out can deny, with parents before their children.
-const NONESSENTIAL: [Purpose; 6] = [
+const NONESSENTIAL: [Purpose; 7] = [
     Purpose::All,
     Purpose::Marketing,
     Purpose::Mail,
     Purpose::Sms,
+    Purpose::Calls,
     Purpose::Profiling,
     Purpose::Analytics,
 ];
