@@ -11,6 +11,7 @@ use super::names::{IdentifierType, Principal, PurposeName};
 use super::purpose::{EarlierText, Purpose};
 use super::rejection::Rejection;
 use crate::limits;
+use crate::usual_deciding_type;
 
 /// The 1-based position of a purpose in registration order, which is the same on every node. ID 0
 /// is `*`.
@@ -46,13 +47,16 @@ pub struct PurposePlan {
     pub(crate) widens: bool,
     /// Whether the change returns to an earlier consent text, whose consents then count again.
     pub(crate) revives_consents: bool,
+    /// Whether the change gives an existing purpose the deciding type that it has in a new cluster.
+    pub(crate) sets_usual_type: bool,
 }
 
 impl PurposePlan {
     /// Returns whether `principal` needs a second one. A sole operator could record the revived
-    /// consents again anyway.
+    /// consents again anyway, or start a new cluster.
     pub(crate) fn needs_approval(&self, principal: &Principal) -> bool {
-        self.widens || self.revives_consents && !principal.is_sole_operator()
+        self.widens
+            || (self.revives_consents || self.sets_usual_type) && !principal.is_sole_operator()
     }
 
     /// Records the consent text of `current` if the plan replaces it.
@@ -408,9 +412,12 @@ impl Registry {
         } else {
             (self.schema_version.saturating_add(1), at)
         };
+        let sets_type = sets_deciding_type(self.deciding_type(id), put);
+        let is_usual = put.deciding_type == usual_deciding_type(put.name.as_str());
         Ok(Some(PurposePlan {
-            widens: allows_more(current, put) || sets_deciding_type(self.deciding_type(id), put),
+            widens: allows_more(current, put) || sets_type && !is_usual,
             revives_consents: false,
+            sets_usual_type: sets_type && is_usual,
             purpose: Purpose {
                 schema_version,
                 since,
@@ -444,6 +451,7 @@ impl Registry {
                 || sets_deciding_type(self.deciding_type(parent), put)
                 || removed.is_some_and(|previous| allows_more(&previous, put)),
             revives_consents: false,
+            sets_usual_type: false,
             purpose: Purpose {
                 schema_version: self.schema_version.saturating_add(1),
                 since: at.0,

@@ -7,7 +7,7 @@ use refrain_client::{Client, Outcome};
 use refrain_domain::{Detail, Event, FEATURE_LEVEL, usual_deciding_type};
 use refrain_proto::v1::{
     ConfigureNamespaceRequest, EventKind, ExportRequest, NamespaceSettings, PendingChange,
-    ProposeChangeRequest, Purpose, pending_change::Change,
+    ProposeChangeRequest, Purpose, PutPurposeRequest, pending_change::Change,
 };
 use serde_json::json;
 use tonic::Code;
@@ -30,8 +30,9 @@ const CHANGES: [(u32, &str); 8] = [
 /// new version, and can no longer be downgraded afterward.
 ///
 /// Then sets the deciding types, the family purposes and `devices_inherit` as in a new cluster,
-/// unless somebody has chosen others. This requires the `registry` and `audit` permissions. A
-/// deciding type needs a second approver. You can repeat the command, also after a restore.
+/// unless somebody has chosen others. This requires the `registry` and `audit` permissions. If
+/// the cluster has principals, a deciding type needs a second approver. You can repeat the command,
+/// also after a restore.
 #[derive(Debug, Args)]
 pub struct UpgradeArgs {
     /// Show what would change, without changing anything
@@ -76,7 +77,7 @@ impl UpgradeArgs {
         output.show(lines.join("\n"), json)
     }
 
-    /// Proposes the missing deciding types, which can turn a DENY into an ALLOW.
+    /// Sets or proposes the missing deciding types, which can turn a DENY into an ALLOW.
     async fn set_deciding_types(
         &self,
         client: &Client,
@@ -103,10 +104,10 @@ impl UpgradeArgs {
                 continue;
             }
             if self.dry_run {
-                report.push(format!("would propose {setting}"));
+                report.push(format!("would set or propose {setting}"));
                 continue;
             }
-            let change = Change::Purpose(Purpose {
+            let purpose = Purpose {
                 name: name.clone(),
                 description: purpose.description.clone(),
                 default_deny: purpose.default_deny,
@@ -115,14 +116,22 @@ impl UpgradeArgs {
                 consent_text: purpose.consent_text.clone(),
                 deciding_type: usual.to_string(),
                 ..Purpose::default()
-            });
+            };
+            let put = PutPurposeRequest { purpose: Some(purpose.clone()), ..Default::default() };
+            match client.put_purpose(put).await {
+                Ok(_) => {
+                    report.push(format!("set {setting}"));
+                    continue;
+                }
+                Err(error) if error.reason() == "WIDENS_ALLOW" => {}
+                Err(error) => return Err(error.into()),
+            }
             let response = client.propose_change(ProposeChangeRequest {
                 reason: "The setting of a new cluster".to_owned(),
-                change: Some(PendingChange { change: Some(change) }),
+                change: Some(PendingChange { change: Some(Change::Purpose(purpose)) }),
                 ..ProposeChangeRequest::default()
             });
             report.push(match response.await {
-                Ok(response) if response.applied => format!("set {setting}"),
                 Ok(response) => format!(
                     "proposed {setting}; another principal must approve it:\n  refrain changes \
                      approve {}",

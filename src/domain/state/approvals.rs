@@ -268,9 +268,9 @@ impl State {
     /// Returns whether a change can turn a DENY into an ALLOW.
     pub fn widens(&self, change: &ProposedChange) -> Result<bool, Rejection> {
         Ok(match change {
-            ProposedChange::Purpose(put) => {
-                self.plan_purpose(put)?.is_some_and(|plan| plan.widens || plan.revives_consents)
-            }
+            ProposedChange::Purpose(put) => self
+                .plan_purpose(put)?
+                .is_some_and(|plan| plan.widens || plan.revives_consents || plan.sets_usual_type),
             ProposedChange::SchemaFloor(floor) => floor.version < self.plan_floor(floor)?,
             ProposedChange::Settings(settings) => {
                 self.plan_settings(settings)? == SettingsEffect::Widening

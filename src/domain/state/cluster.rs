@@ -7,6 +7,7 @@ use super::apply::Apply;
 use super::fold::inconsistent;
 use super::registry::{Namespaces, purpose_since};
 use crate::{
+    Event, MIN_SERVED_LEVEL,
     command::{Create, RaiseFeatureLevel},
     event::{Detail, EventKind},
     feature::{FEATURE_LEVEL, Feature},
@@ -120,8 +121,8 @@ impl Apply<'_> {
     pub fn raise_feature_level(&mut self, raise: RaiseFeatureLevel) -> Reply {
         let before = self.state.feature_level();
         let converts = (before + 1..=raise.level).contains(&Feature::LatestWish.level());
-        if converts && before < crate::MIN_SERVED_LEVEL {
-            self.raise_feature_level(RaiseFeatureLevel { level: crate::MIN_SERVED_LEVEL })?;
+        if converts && before < MIN_SERVED_LEVEL {
+            self.raise_feature_level(RaiseFeatureLevel { level: MIN_SERVED_LEVEL })?;
             return self.raise_feature_level(raise);
         }
         if raise.level > before && (!converts || self.convert_copies()?) {
@@ -131,7 +132,7 @@ impl Apply<'_> {
             } else {
                 self.command.event_id
             };
-            self.record(crate::Event { id, ..self.event(EventKind::FeatureLevel, detail) })?;
+            self.record(Event { id, ..self.event(EventKind::FeatureLevel, detail) })?;
             self.state.start_tracking_repeats(before);
             self.state.start_link_backfill(before);
         }

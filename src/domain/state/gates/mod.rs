@@ -7,7 +7,6 @@
 
 mod change_log;
 mod partial_replica;
-mod results;
 mod scope;
 
 use std::collections::BTreeMap;

@@ -83,6 +83,7 @@ impl State {
         let Some(mut plan) = self.registry.plan(put, at)? else {
             return Ok(None);
         };
+        plan.widens |= plan.sets_usual_type && !self.supports(Feature::LatestWish);
         if self.supports(Feature::GuardedPurposeChanges) {
             self.registry.keep_consent_date(&mut plan.purpose, at.0);
             let counts = self.records.counts();

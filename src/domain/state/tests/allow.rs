@@ -3,7 +3,7 @@
 use crate::{fixtures::*, *};
 
 /// All reasons, ordered by `reason_index`.
-const REASONS: [Reason; 8] = [
+const REASONS: [Reason; 9] = [
     Reason::OptedOut,
     Reason::DefaultDeny,
     Reason::OptedIn,
@@ -12,6 +12,7 @@ const REASONS: [Reason; 8] = [
     Reason::Overridden,
     Reason::Unconfirmed,
     Reason::ConsentEnded,
+    Reason::Bounced,
 ];
 
 /// Returns the index of `reason` in `REASONS`. The match is exhaustive, so adding a reason causes a
@@ -40,7 +41,26 @@ fn set_up_scenario(reason: Reason, harness: &mut StateHarness) -> (Decision, &'s
             harness.opt_out(&[1], &["sale"]).unwrap();
             (Decision::Deny, "sale")
         }
-        Reason::Bounced => unreachable!("no rule reports a bounce yet"),
+        Reason::Bounced => {
+            let row = ImportRow::OptOut {
+                tokens: subjects(&[1]),
+                purposes: names(&["marketing.email"]),
+                expressed_at: None,
+                children: Vec::new(),
+                is_bounce: true,
+            };
+            let chunk = ImportChunk {
+                import_id: harness.next_request_id(),
+                namespace: Namespace::default_namespace(),
+                schema_version: 0,
+                first_row: 0,
+                rows: vec![row],
+                list: Some(ListName::parse("crm").unwrap()),
+                complete: None,
+            };
+            harness.send(Body::ImportChunk(chunk)).unwrap();
+            (Decision::Deny, "marketing.email")
+        }
         Reason::DefaultDeny => (Decision::Deny, "ai_training"),
         // Opt-ins require evidence, which is tested in `requests.rs`.
         Reason::OptedIn => {

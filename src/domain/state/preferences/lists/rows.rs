@@ -11,8 +11,8 @@ use crate::state::preferences::store::record::{ImportRange, Key, Selector, State
 use crate::state::preferences::store::records::{Contribution, ContributionKind, StatementSet};
 use crate::state::{apply::Apply, registry::NamespaceId};
 use crate::{
-    Detail, Event, EventId, EventKind, EventToken, ListName, ListRef, Millis, Namespace, Recorded,
-    Rejection, SealedEvidence, Signal, SubjectToken, registry::PurposeId,
+    Detail, Event, EventId, EventKind, EventToken, Feature, ListName, ListRef, Millis, Namespace,
+    Recorded, Rejection, SealedEvidence, Signal, SubjectToken, registry::PurposeId,
 };
 
 /// A row of an imported list, with names resolved to IDs.
@@ -111,7 +111,7 @@ impl Apply<'_> {
             })
             .filter(|(.., rows)| !rows.is_empty())
             .collect();
-        if state.supports(crate::Feature::LatestWish) {
+        if state.supports(Feature::LatestWish) {
             let (recorded, joined_accounts) = self.write_about(&row.subject(), true, |apply| {
                 let recorded = apply.record_entries(row)?;
                 apply.add_to_entries(row, entries);
@@ -302,7 +302,7 @@ impl Apply<'_> {
             .iter()
             // The other identifiers tell whose opt-out it is.
             .filter(|subject| {
-                state.supports(crate::Feature::LatestWish)
+                state.supports(Feature::LatestWish)
                     || new_purposes.iter().any(|purpose| is_new(subject, purpose))
             })
             .map(|subject| EventToken {

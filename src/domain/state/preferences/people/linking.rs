@@ -2,11 +2,12 @@
 
 use super::notices::Cause;
 use super::person::Subject;
+use super::search::Depth;
 use super::web::{Edge, Starts, Web};
 use crate::decision::{Id, Kind};
 use crate::state::preferences::Key;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
-use crate::{LinkIdentifiers, Mark, Rejection, Reply, SubjectToken, limits};
+use crate::{Feature, LinkIdentifiers, Mark, Rejection, Reply, SubjectToken, limits};
 
 impl State {
     /// Returns the tokens of a write in its namespace and in the children.
@@ -21,7 +22,7 @@ impl State {
     /// Returns `starts` with the identifiers that are linked to them, which a removal can separate.
     pub fn with_neighbors(&self, mut starts: Starts) -> Starts {
         if let Some((home, _)) = starts.first() {
-            let web = self.web_around(*home, &starts, super::search::Depth::Stored);
+            let web = self.web_around(*home, &starts, Depth::Stored);
             let edges = web.edges.iter().filter(|edge| web.named.contains(&edge.from));
             starts.extend(edges.map(|edge| (edge.namespace, vec![edge.to.clone()])));
         }
@@ -168,7 +169,7 @@ impl Apply<'_> {
     /// Handles an explicit request to link the identifiers of one person.
     pub fn link_identifiers(&mut self, link: &LinkIdentifiers) -> Reply {
         let state = &*self.state;
-        if !state.supports(crate::Feature::LatestWish) {
+        if !state.supports(Feature::LatestWish) {
             return self.link_into_ring(link);
         }
         let id = state.namespaces.id(&link.namespace)?;

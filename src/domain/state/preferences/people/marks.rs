@@ -2,6 +2,7 @@
 //!
 //! A mark is a record without an event, so gates receive it and an erasure keeps it.
 
+use crate::decision::Role;
 use crate::state::preferences::store::record::{Key, StoredMark};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
@@ -68,7 +69,7 @@ impl State {
         };
         let is_crowd = || {
             let web = self.web_of_unlink(id, &unlink.tokens);
-            web.named.iter().any(|one| web.people[*one].role == crate::decision::Role::Crowd)
+            web.named.iter().any(|one| web.people[*one].role == Role::Crowd)
         };
         if unlink.tokens.iter().any(is_new) || mark == Mark::Personal && is_crowd() {
             return Ok(());

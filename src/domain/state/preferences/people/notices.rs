@@ -8,7 +8,7 @@ use std::slice::from_ref;
 use super::derived::{Derived, Source};
 use super::search::Depth;
 use super::web::{Notice, Starts, Web};
-use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Kind, Origin, People};
+use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Kind, Origin, People};
 use crate::registry::PurposeId;
 use crate::state::preferences::store::record::StatementKind;
 use crate::state::preferences::{Key, Statement};
@@ -144,7 +144,7 @@ struct View<'a> {
 
 impl<'a> View<'a> {
     fn new(state: &'a State, web: &Web, id: Id, token: Token) -> Self {
-        let mut own = crate::decision::Identifier::new(web.people[id].identifier_type.clone());
+        let mut own = Identifier::new(web.people[id].identifier_type.clone());
         let is_stored = |one: &&Choice| {
             one.key.token() == token
                 && one.origin == Origin::Here

@@ -8,7 +8,9 @@ use super::web::{Starts, Web};
 use crate::decision::{Id, Kind};
 use crate::state::preferences::Key;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
-use crate::{Derivation, Event, EventId, Mark, Rejection, Reply, SubjectToken, Unlink};
+use crate::{
+    Derivation, Event, EventId, Feature, Mark, Rejection, Reply, SubjectToken, Unlink, limits,
+};
 
 impl State {
     /// Returns the web of the identifiers in an unlink. A removal shares no token with the family.
@@ -37,9 +39,25 @@ impl State {
         Err(Rejection::LinkInvalid { why })
     }
 
+    /// Returns the value of [`Unlink::shared`] for an unlink that is about to be proposed.
+    pub fn connectors(&self, unlink: &Unlink) -> Vec<SubjectToken> {
+        let is_wanted = unlink.together && self.supports(Feature::Marks);
+        let (Ok(id), true) = (self.namespaces.id(&unlink.namespace), is_wanted) else {
+            return Vec::new();
+        };
+        let mut tokens = self.connectors_in_ring(id, unlink);
+        for address in self.common_addresses(id, unlink) {
+            if tokens.iter().all(|one| one.token != address.token) {
+                tokens.push(address);
+            }
+        }
+        tokens.truncate(limits::MAX_LINKED_TOKENS);
+        tokens
+    }
+
     /// Returns the addresses that accounts on both sides of an unlink use, which their next order
     /// would link again.
-    pub fn common_addresses(&self, id: NamespaceId, unlink: &Unlink) -> Vec<SubjectToken> {
+    fn common_addresses(&self, id: NamespaceId, unlink: &Unlink) -> Vec<SubjectToken> {
         let web = self.web_of_unlink(id, &unlink.tokens);
         let is_common = |address: &Id| {
             let edges = web.edges_of(*address).filter(|edge| edge.revision.is_some());
@@ -157,7 +175,7 @@ impl Apply<'_> {
             .filter_map(|tie| Some(records.tied(&tie.key(key))?.subject(tie.key(key).token())));
         let ends: Vec<_> = ends.collect();
         let own = tied.subject(key.token());
-        for others in ends.chunks(crate::limits::MAX_IDENTIFIERS) {
+        for others in ends.chunks(limits::MAX_IDENTIFIERS) {
             let tokens = [std::slice::from_ref(&own), others].concat();
             self.record_unlinked(list, tokens, Some(Derivation::Undone), Some(undone_by))?;
         }

@@ -10,6 +10,7 @@ use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::{Key, Statement};
 use crate::state::registry::NamespaceId;
 use crate::{
+    Feature,
     ids::{Millis, Revision},
     names::{IdentifierType, Namespace, PurposeName, ServiceName},
     registry::PurposeId,
@@ -175,7 +176,7 @@ impl State {
             used.map(move |(id, _)| Key::new(id, token))
         };
         keys.clear();
-        if self.supports(crate::Feature::LatestWish) {
+        if self.supports(Feature::LatestWish) {
             if self.may_have_links(owner, std::slice::from_ref(subject)) {
                 return keys.extend(
                     self.own_tokens(owner, subject).iter().flat_map(|one| keys_of(one.token)),

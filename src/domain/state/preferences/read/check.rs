@@ -5,6 +5,7 @@ use crate::decision::{ChoiceKind, Denial, Origin};
 use crate::state::State;
 use crate::state::registry::NamespaceId;
 use crate::{
+    Feature,
     ids::Revision,
     names::{ListName, Namespace},
     purpose::Purpose,
@@ -46,7 +47,7 @@ impl CheckPlan<'_> {
     /// Returns the origin of an identifier's opt-outs, or `None` if it has not opted out.
     pub fn origin(&self, tokens: &[SubjectToken]) -> Option<OptOutOrigin<'_>> {
         let state = self.state;
-        if !state.supports(crate::Feature::LatestWish) {
+        if !state.supports(Feature::LatestWish) {
             return self.legacy_origin(tokens);
         }
         let web = state.web(self.namespace, tokens);
@@ -72,7 +73,7 @@ impl CheckPlan<'_> {
 
     /// Returns the smallest token among the identifiers that are linked to `subject`.
     pub fn person(&self, subject: &SubjectToken) -> Token {
-        if self.state.supports(crate::Feature::LatestWish) {
+        if self.state.supports(Feature::LatestWish) {
             let own = self.state.own_tokens(self.namespace, subject);
             return own
                 .iter()
@@ -87,7 +88,17 @@ impl CheckPlan<'_> {
 
     fn verdict(&self, tokens: &[SubjectToken]) -> Verdict {
         let query = DecisionQuery { tokens, ..self.query };
-        self.state.verdict(&query, self.namespace, self.id, self.purpose, true)
+        let state = self.state;
+        let evaluation = state.evaluation(&query, self.namespace, (self.id, self.purpose), true);
+        let from_links = || evaluation.of(&state.gather(self.namespace, tokens));
+        if state.supports(Feature::LatestWish)
+            && !evaluation.has_overrides
+            && let Some(stored) = evaluation.stored_verdict()
+        {
+            debug_assert_eq!(stored.reason, from_links().reason, "a notice is out of date");
+            return stored;
+        }
+        from_links()
     }
 }
 

@@ -252,7 +252,7 @@ impl Evaluation<'_> {
 }
 
 impl Evaluation<'_> {
-    fn of(&self, subject: &Gathered<'_>) -> Verdict {
+    pub(super) fn of(&self, subject: &Gathered<'_>) -> Verdict {
         let (web, size) = match subject {
             Gathered::Legacy(merged) => return self.evaluate(merged),
             Gathered::Current { web, is_one_check: true } => (web, web.named.len().max(1)),

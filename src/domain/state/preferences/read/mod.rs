@@ -13,4 +13,5 @@ pub mod query;
 pub mod remaining;
 pub mod signals;
 pub mod statements;
+mod stored;
 pub mod timeline;

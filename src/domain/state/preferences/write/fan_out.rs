@@ -5,6 +5,7 @@ use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::store::record::Key;
 use crate::{
     command::{AppendRows, Body, ImportChunk, ImportRow, TokensByNamespace},
+    feature::Feature,
     limits,
     names::Namespace,
     token::SubjectToken,
@@ -63,6 +64,14 @@ impl State {
             |one: &SubjectToken| self.link_count(one.token) > limits::INLINE_LINKS;
         if self.namespaces.has_lists(id) && tokens.iter().any(is_on_many_lists) {
             return true;
+        }
+        if self.supports(Feature::LatestWish) {
+            // Each namespace of the family evaluates each linked token.
+            let tied = tokens.iter().flat_map(|one| self.records.ties_of(one.token));
+            let links: usize = tied.map(|(_, tied)| tied.ties.len()).sum();
+            if (links + tokens.len()) * self.family(id).len() > limits::INLINE_LINKS {
+                return true;
+            }
         }
         if self.is_in_family(id) {
             // Every namespace of the family can inherit every opt-out of every linked token.

@@ -9,8 +9,8 @@ use crate::state::preferences::Cause;
 use crate::state::preferences::Subject;
 use crate::state::{JournalScan, State, apply::Apply};
 use crate::{
-    BackfillLinks, Event, EventKind, FamilyPurposes, Feature, NamespaceSettings, Parent, Rejection,
-    Reply, registry::PurposeId,
+    BackfillLinks, Derivation, Event, EventKind, FamilyPurposes, Feature, NamespaceSettings,
+    Parent, Rejection, Reply, registry::PurposeId,
 };
 
 impl Namespaces {
@@ -125,8 +125,7 @@ impl State {
             let kinds = [EventKind::OptOut, EventKind::Preferences, EventKind::Repeated];
             return !event.tokens.is_empty()
                 && !event.is_bounce()
-                && (kinds.contains(&event.kind)
-                    || event.derivation == Some(crate::Derivation::Lifted));
+                && (kinds.contains(&event.kind) || event.derivation == Some(Derivation::Lifted));
         }
         let listed = self.family_purposes(id);
         let overlaps =

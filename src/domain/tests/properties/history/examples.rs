@@ -305,3 +305,77 @@ fn device_inherits_opt_out_that_a_hash_kept_from_a_former_sibling() {
     let start = Cluster::at_level(crate::FEATURE_LEVEL);
     assert_eq!(super::compare(start, &history, &mut Coverage::new()), Ok(()));
 }
+
+#[test]
+#[ignore]
+fn zzbench() {
+    use crate::{fixtures::*, *};
+    for level in [19, 20] {
+        let mut h = StateHarness::at_level(level);
+        let tok = |n: u32, k: u8, ty: &str, role| {
+            let mut b = [k; 16];
+            let x = u64::from(n * 8 + u32::from(k)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            b[..8].copy_from_slice(&x.to_le_bytes());
+            b[8..].copy_from_slice(&x.wrapping_mul(0xd6e8_feb8_6659_fd93).to_be_bytes());
+            SubjectToken {
+                role,
+                ..SubjectToken::new(
+                    IdentifierType::parse(ty).unwrap(),
+                    Token { bytes: b, ..subject(1).token },
+                )
+            }
+        };
+        let who = |n| {
+            vec![
+                tok(n, 0, "email", TokenRole::Primary),
+                tok(n, 1, "account", TokenRole::Primary),
+                tok(n, 2, "phone", TokenRole::Primary),
+            ]
+        };
+        let count = 20000u32;
+        let t = std::time::Instant::now();
+        for n in 0..count {
+            h.now += 2;
+            let set = SetPreference {
+                tokens: who(n),
+                ..h.preference(Change::OptIn, &[1], &["marketing.email"])
+            };
+            h.send(Body::SetPreference(set)).unwrap();
+        }
+        println!("{level} opt-in {:?}", t.elapsed() / count);
+        let t = std::time::Instant::now();
+        for n in (0..count).step_by(5) {
+            h.now += 2;
+            let set = SetPreference {
+                tokens: who(n)[..1].to_vec(),
+                ..h.preference(Change::OptOut, &[1], &["marketing.email"])
+            };
+            h.send(Body::SetPreference(set)).unwrap();
+        }
+        println!("{level} linked opt-out {:?}", t.elapsed() / (count / 5));
+        let t = std::time::Instant::now();
+        for n in 3 * count..4 * count {
+            h.now += 2;
+            let set = SetPreference {
+                tokens: who(n)[..1].to_vec(),
+                ..h.preference(Change::OptOut, &[1], &["marketing"])
+            };
+            h.send(Body::SetPreference(set)).unwrap();
+        }
+        println!("{level} lone opt-out {:?}", t.elapsed() / count);
+        let (ns, p, s) = ("default".parse().unwrap(), name("marketing.email"), service("x"));
+        for (label, base, k) in [("unknown", count, 1), ("email", 0, 1), ("all", 0, 3)] {
+            let all: Vec<_> = (base..base + count).map(|n| who(n)[..k].to_vec()).collect();
+            let best = (0..7)
+                .map(|_| {
+                    let t = std::time::Instant::now();
+                    for tokens in &all {
+                        let q = DecisionQuery { namespace: &ns, tokens, purpose: &p, service: &s, schema_version: 0, min_revision: 0, at: Millis(h.now), region: None }; std::hint::black_box(if level == 19 { h.state.decide(&q).ok() } else { h.state.local_verdict(&q) });
+                    }
+                    t.elapsed() / count
+                })
+                .min();
+            println!("{level} {label} {best:?}");
+        }
+    }
+}

@@ -17,6 +17,7 @@ mod steps;
 mod upgrade;
 
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use proptest::test_runner::contextualize_config;
 
@@ -132,6 +133,9 @@ fn seeds(full: u32) -> Range<u64> {
 
 /// Asserts a property of random histories. Reports the first failures without their needless steps.
 fn assert_all(seeds: Range<u64>, mut property: impl FnMut(&[Step]) -> Result<(), String>) {
+        let mut property = |history: &[Step]| {
+        catch_unwind(AssertUnwindSafe(|| property(history))).unwrap_or_else(|_| Err("panic".into()))
+    };
     let mut failures = 0;
     for seed in seeds {
         let mut history = history(seed);

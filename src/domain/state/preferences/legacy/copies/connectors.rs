@@ -7,7 +7,7 @@ use crate::state::preferences::people::graph::Graph;
 use crate::state::preferences::people::links::{Identifier, Person};
 use crate::state::preferences::store::record::{Key, Pointer, PointerKind};
 use crate::state::{State, registry::NamespaceId};
-use crate::{Feature, IdentifierType, SubjectToken, Token, TokenRole, Unlink, limits};
+use crate::{IdentifierType, SubjectToken, Token, TokenRole, Unlink};
 
 const ENDS: [PointerKind; 2] = [PointerKind::ConnectsFrom, PointerKind::ConnectsTo];
 
@@ -141,26 +141,13 @@ impl State {
         }
     }
 
-    /// Returns the value of [`Unlink::shared`] for an unlink that is about to be proposed.
-    pub fn connectors(&self, unlink: &Unlink) -> Vec<SubjectToken> {
-        let Ok(id) = self.namespaces.id(&unlink.namespace) else {
-            return Vec::new();
-        };
-        if !unlink.together || !self.supports(Feature::Marks) {
-            return Vec::new();
-        }
+    /// Returns the members of a ring that connect the two sides of an unlink.
+    pub fn connectors_in_ring(&self, id: NamespaceId, unlink: &Unlink) -> Vec<SubjectToken> {
         let graph = Graph::unshared(self, id, &unlink.tokens, &[]);
         let person = graph.linked_to(self, None, &graph.named).into_iter();
         let connectors = person.filter(|at| self.connects_both_sides(&graph, *at));
         let tokens = connectors.flat_map(|at| graph.members[at].subjects(self, id));
-        let mut tokens: Vec<_> = tokens.map(|one| one.without_parent()).collect();
-        for address in self.common_addresses(id, unlink) {
-            if tokens.iter().all(|one| one.token != address.token) {
-                tokens.push(address);
-            }
-        }
-        tokens.truncate(limits::MAX_LINKED_TOKENS);
-        tokens
+        tokens.map(|one| one.without_parent()).collect()
     }
 
     /// Returns whether a member was named both with the graph's named members and with the others.

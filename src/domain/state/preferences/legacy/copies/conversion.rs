@@ -5,11 +5,12 @@ use super::sources::newest;
 use crate::state::preferences::people::derived::{Derived, Source};
 use crate::state::preferences::store::record::StatementKind;
 use crate::state::preferences::{Key, Statement, people::graph::Graph};
-use crate::state::{State, apply::Apply};
+use crate::state::{NamespaceId, State, apply::Apply};
 use crate::{Derivation, IdentifierType, Rejection, SubjectToken, limits};
 
 impl State {
     /// Returns whether a raise to feature level 20 has begun, and needs further batches.
+    #[cfg(test)]
     pub fn is_converting(&self) -> bool {
         self.converted_shards > 0
     }
@@ -39,7 +40,7 @@ impl State {
         changes
     }
 
-    fn all_copies(&self, id: crate::state::NamespaceId, heir: &SubjectToken) -> Vec<Source> {
+    fn all_copies(&self, id: NamespaceId, heir: &SubjectToken) -> Vec<Source> {
         let mut copies = Vec::new();
         for (partition, records) in self.records_by_partition(id, heir.token) {
             let key = Key::new(partition, heir.token);

@@ -7,7 +7,7 @@ use crate::state::preferences::DecisionQuery;
 use crate::state::preferences::read::decide::{Reason, Verdict};
 use crate::state::preferences::store::record::{Companions, Statement};
 use crate::state::registry::NamespaceId;
-use crate::{Decision, Mark, Millis, SubjectToken, registry::PurposeId};
+use crate::{Decision, Feature, Mark, Millis, SubjectToken, registry::PurposeId};
 
 /// The kinds of identifiers that say whose consent an opt-in is, even if a check lacks them.
 pub(crate) const OWNERS: Companions = Companions::ACCOUNT.union(Companions::EMAIL);
@@ -180,7 +180,7 @@ impl State {
         };
         self.mark(id, identifier) == Mark::Shared
             || self.is_reused_number(id, identifier)
-            || self.supports(crate::Feature::LatestWish) && has_several_users()
+            || self.supports(Feature::LatestWish) && has_several_users()
     }
 
     /// Returns whether the evidence of an opt-in shows that its request named only one identifier.

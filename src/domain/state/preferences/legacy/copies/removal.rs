@@ -10,7 +10,7 @@ use crate::state::preferences::people::unlink::split;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
     Derivation, Event, EventId, Feature, IdentifierType, Mark, Rejection, Reply, SubjectToken,
-    Unlink,
+    TokenRole, Unlink,
 };
 
 /// The situation before links or statements are removed.
@@ -145,7 +145,7 @@ impl State {
             "this namespace has not linked the identifiers; if a related namespace has, unlink \
              them in the parent"
         } else if unlink.together
-            && named.any(|(one, at)| one.role == crate::TokenRole::Primary && !person.contains(at))
+            && named.any(|(one, at)| one.role == TokenRole::Primary && !person.contains(at))
         {
             "only identifiers that are linked to each other can stay together"
         } else {

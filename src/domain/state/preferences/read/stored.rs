@@ -1,7 +1,9 @@
-//! Decides from each identifier's own statements and notices, for readers who know no links.
+//! Answers a check from each identifier's own statements and notices, which are stored results.
+//! A gate knows no links, and a node saves the time of following them.
 
 use std::slice::from_ref;
 
+use super::decide::Evaluation;
 use crate::decision::{Check, ChoiceKind, Denial, Finding, Id, Kind, Origin};
 use crate::registry::PurposeId;
 use crate::state::preferences::{Depth, Search, Web};
@@ -60,20 +62,30 @@ impl Web {
     }
 }
 
-impl State {
-    /// Returns a gate's verdict, unless it depends on a link or on the time.
-    pub(super) fn local_verdict(&self, query: &DecisionQuery<'_>) -> Option<Verdict> {
-        let plan = self.plan_check(query).ok()?;
-        let evaluation = self.evaluation(query, plan.namespace, (plan.id, plan.purpose), false);
-        if plan.purpose.essential {
-            return Some(evaluation.verdict(Decision::Allow, Reason::Essential, None));
+impl Evaluation<'_> {
+    /// Returns the verdict, unless it depends on a link or on the time. Ignores overrides.
+    pub(super) fn stored_verdict(&self) -> Option<Verdict> {
+        let Self { state, namespace, query, .. } = *self;
+        if self.purpose.essential {
+            return Some(self.verdict(Decision::Allow, Reason::Essential, None));
         }
-        let web =
-            Search::new(self, plan.namespace, Depth::Notices).run([(plan.namespace, query.tokens)]);
-        let check = web.check(self, &web.named, evaluation.at);
-        let finding = evaluation.find(&web, check);
+        // After a change of settings, notices are missing until a scan has written them.
+        if !state.family_backfill().is_done() {
+            return None;
+        }
+        let web = Search::new(state, namespace, Depth::Notices).run([(namespace, query.tokens)]);
+        let check = web.check(state, &web.named, self.at);
+        let finding = self.find(&web, check);
         let can_expire = web.people.choices().any(|one| one.record.valid_until().is_some());
-        (!can_expire && web.is_certain(check, plan.id, finding))
-            .then(|| evaluation.verdict_for(&web, finding))
+        (!can_expire && web.is_certain(check, self.id, finding))
+            .then(|| self.verdict_for(&web, finding))
+    }
+}
+
+impl State {
+    /// Returns a gate's verdict, unless it must ask a node.
+    pub(crate) fn local_verdict(&self, query: &DecisionQuery<'_>) -> Option<Verdict> {
+        let plan = self.plan_check(query).ok()?;
+        self.evaluation(query, plan.namespace, (plan.id, plan.purpose), false).stored_verdict()
     }
 }
