@@ -6,15 +6,15 @@ use refrain_api::{Api, Call, convert, status::Failure};
 use refrain_auth::{Permission, Requirement};
 use refrain_base::limits::{MAX_IDENTIFIERS, MAX_LINKED_TOKENS};
 use refrain_domain::{
-    Decision, DecisionQuery, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken,
-    TokenRole,
+    Decision, DecisionQuery, Namespace, PurposeName, Reason, Rejection, ServiceName, State,
+    SubjectToken, TokenRole,
 };
 use refrain_proto::v1::Identifier;
 
 /// Linked identifiers, each with the purposes that it denies. Only auditors may see the tokens.
 pub type Denials = Vec<(SubjectToken, Vec<String>)>;
 
-/// Returns whether a namespace has children, in which its opt-ins revoke nothing.
+/// Returns whether a namespace has children, whose own opt-outs its opt-ins do not revoke.
 pub fn opt_in_skips_children(api: &Api, namespace: &Namespace) -> bool {
     !api.authority().token_settings(namespace).children.is_empty()
 }
@@ -98,6 +98,11 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
             candidates.push((one.identifier_type, parent_token.try_into().ok()));
         }
     }
+    let all_linked = others(state, query.namespace, query.tokens)?;
+    let has_address = |purpose: &PurposeName| {
+        let mut all = query.tokens.iter().chain(&all_linked);
+        all.any(|one| state.registry().is_decided_by(purpose, &one.identifier_type))
+    };
     let evaluate = |linked: SubjectToken| {
         // If the child has not shared the identifier, try each of the parent's tokens of its type.
         let mut tokens = vec![linked.clone()];
@@ -109,14 +114,19 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
         let denied = |tokens: &[SubjectToken]| {
             let mut all = state.preferences_of(tokens, query)?.decisions;
             all.retain(|(_, one)| one.decision != Decision::Allow && one.refused_part.is_none());
-            Ok::<Vec<_>, Rejection>(all.iter().map(|one| one.0.to_string()).collect())
+            Ok::<_, Rejection>(all)
         };
-        // The subject's address may have the last word.
         let with_subject = denied(&[query.tokens, &tokens].concat())?;
+        // A number that several people use has no owner, and its opt-outs may be anybody's.
+        let owner = others(state, query.namespace, &tokens)?;
+        let is_own = owner.iter().any(|one| query.tokens.iter().any(|own| own.is_same_as(one)));
         let mut alone = denied(&tokens)?;
-        alone.retain(|name| with_subject.contains(name));
-        Ok((linked, alone))
+        // An address may have the last word. Without one, a service can check any identifier alone.
+        alone.retain(|(name, verdict)| {
+            with_subject.iter().any(|(other, _)| other == name)
+                || is_own && verdict.reason == Reason::OptedOut && !has_address(name)
+        });
+        Ok((linked, alone.iter().map(|(name, _)| name.to_string()).collect()))
     };
-    let linked = others(state, query.namespace, query.tokens)?;
-    linked.into_iter().map(evaluate).collect()
+    all_linked.iter().cloned().map(evaluate).collect()
 }

@@ -87,15 +87,26 @@ async fn newer_consent_that_does_not_count_is_explained() {
     let node = Node::start().await;
     set(&node, LOCAL, &["email", "account"], json!({ "sale": "out", "marketing.sms": "out" }))
         .await;
-    set(&node, LOCAL, &["account"], json!({ "sale": "in", "marketing": "in" })).await;
-    let (_, text) = explain(&node, LOCAL, &["email"], "sale").await;
+    set(&node, LOCAL, &["email"], json!({ "sale": "in" })).await;
+    set(&node, LOCAL, &["account"], json!({ "marketing": "in" })).await;
+    let (_, text) = explain(&node, LOCAL, &["account"], "sale").await;
     assert_contains(
         &text,
-        &["was given for a linked account ID, and does not count for the email"],
+        &["was given for a linked email address, and does not count for the account"],
     );
     let (explanation, text) = explain(&node, LOCAL, &["account"], "marketing").await;
     assert_eq!(explanation["remedy"]["purposes"], json!(["marketing.sms"]));
     assert_contains(&text, &["That is a part of marketing", "is too broad to count here"]);
+}
+
+#[tokio::test]
+async fn opt_in_that_only_revokes_is_credited() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email", "account"], json!({ "profiling": "in" })).await;
+    set(&node, LOCAL, &["email"], json!({ "sale": "out" })).await;
+    set(&node, LOCAL, &["account"], json!({ "sale": "in" })).await;
+    let (_, text) = explain(&node, LOCAL, &["email"], "sale").await;
+    assert_contains(&text, &["That consent revoked the opt-out", "for a linked account ID"]);
 }
 
 #[tokio::test]
@@ -161,23 +172,34 @@ async fn caller_limited_to_one_purpose_learns_nothing_about_its_parent() {
     assert_contains(&text, &["a purpose that you may not check", "does not count here"]);
 }
 
+async fn import_undated_bounce(node: &Node) {
+    let fields = [("purpose", "marketing.email"), ("what", "import"), ("list", "provider")];
+    let file = b"email,status\nada@example.com,bounced\n";
+    post_file(node, ("/console/lists/import", ""), &fields, file).await;
+}
+
+#[tokio::test]
+async fn undated_bounce_is_explained_with_its_list() {
+    let node = Node::start().await;
+    import_undated_bounce(&node).await;
+    let (explanation, text) = explain(&node, LOCAL, &["email"], "marketing.email").await;
+    assert_eq!(explanation["statement"]["kind"], "bounce");
+    assert_contains(&text, &["corrected or new", "on the list provider", "no earlier date"]);
+}
+
 #[tokio::test]
 async fn undated_bounce_does_not_hide_an_opt_out() {
     let node = Node::start().await;
     set(&node, LOCAL, &["email"], json!({ "marketing": "out" })).await;
-    let fields = [("purpose", "marketing.email"), ("what", "import"), ("list", "provider")];
-    let file = b"email,status\nada@example.com,bounced\n";
-    post_file(&node, ("/console/lists/import", ""), &fields, file).await;
+    import_undated_bounce(&node).await;
     let (explanation, text) = explain(&node, LOCAL, &["email"], "marketing.email").await;
-    assert_eq!(explanation["statement"]["kind"], "bounce");
+    assert_eq!(explanation["statement"]["kind"], "opt_out");
+    assert_eq!(explanation["other_denials"][0]["kind"], "bounce");
     assert!(!text.contains("corrected or new"), "{text}");
     let page = Browser::new(&node).post("/console/person", ADA).await.body;
-    let (_, row) = page.split_once("bounced on").unwrap();
+    let (_, row) = page.split_once("The bounce for").unwrap();
     assert_contains(row.split_once("</tr>").unwrap().0, &["Do not ask for consent before"]);
-    assert_contains(
-        &text,
-        &["on the list provider", "no earlier date", "The opt-out of marketing from"],
-    );
+    assert_contains(&text, &["opted out of marketing on", "on the list provider also denies it"]);
 }
 
 #[tokio::test]
@@ -187,8 +209,23 @@ async fn opt_out_through_a_shared_number_is_flagged() {
     let partner = json!([{ "type": "account", "value": "c-78" }, ids(&["phone"])[0]]);
     let body = json!({ "identifiers": partner, "preferences": { "marketing": "out" } });
     call(&node, "", ("PATCH", "/v1/default/preferences"), &body).await;
-    let (_, text) = explain(&node, LOCAL, &["account"], "marketing.sms").await;
-    assert_contains(&text, &["may come from another person", "goes to the phone number"]);
+    let (explanation, text) = explain(&node, LOCAL, &["account"], "marketing.sms").await;
+    assert_eq!(explanation["statement"]["inferred"], true);
+    assert_contains(
+        &text,
+        &["Another person opted out", "mark shared", "goes to the phone number"],
+    );
+}
+
+#[tokio::test]
+async fn opt_out_through_a_shared_address_is_flagged() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["account", "email"], json!({ "profiling": "in" })).await;
+    let partner = json!([{ "type": "account", "value": "c-78" }, ids(&["email"])[0]]);
+    let body = json!({ "identifiers": partner, "preferences": { "sale": "out" } });
+    call(&node, "", ("PATCH", "/v1/default/preferences"), &body).await;
+    let (_, text) = explain(&node, LOCAL, &["account"], "sale").await;
+    assert_contains(&text, &["may come from another person"]);
 }
 
 #[tokio::test]
@@ -238,14 +275,21 @@ async fn console_reports_consent_that_is_newer_than_letter() {
 }
 
 #[tokio::test]
-async fn allowed_check_credits_the_deciding_or_the_earlier_address() {
+async fn allowed_check_credits_the_deciding_address() {
     let node = Node::start().await;
     set(&node, LOCAL, &["email", "account"], json!({ "marketing.email": "out" })).await;
     set(&node, LOCAL, &["email"], json!({ "marketing.email": "in" })).await;
     let (explanation, text) = explain(&node, LOCAL, &["account", "email"], "marketing.email").await;
     assert_eq!(explanation["rule"], "address_decides");
     assert_contains(&text, &["The message goes to the email address"]);
+}
 
+#[tokio::test]
+async fn allowed_check_credits_the_earlier_address() {
+    let node = Node::start().await;
+    set(&node, LOCAL, &["email", "account"], json!({ "profiling": "in" })).await;
+    set(&node, LOCAL, &["email"], json!({ "marketing.email": "out" })).await;
+    set(&node, LOCAL, &["email"], json!({ "marketing.email": "in" })).await;
     let new = json!([ids(&["account"])[0], { "type": "email", "value": "new@example.com" }]);
     call(&node, "", ("POST", "/v1/default/identifiers:link"), &json!({ "identifiers": new })).await;
     let check = json!({ "identifiers": new, "purpose": "marketing.email" });
@@ -284,7 +328,7 @@ async fn consent_button_selects_account_but_no_other_address() {
     let page = browser.post("/console/person/opt-in", &format!("{form}&shown_at={at}")).await.body;
     assert_contains(
         &page,
-        &["include a linked identifier are still denied", "Denied for a linked phone number"],
+        &["of a linked identifier are still denied", "Denied for a linked phone number"],
     );
     assert!(!page.contains("notice good"), "{page}");
 }

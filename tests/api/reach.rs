@@ -90,9 +90,14 @@ async fn leading_zeros_share_opt_outs_but_no_consent_link_or_history() {
 #[tokio::test]
 async fn opt_in_reports_a_device_that_stays_denied() {
     let family = Family::start().await;
+    let opt_in = "opt-in --id subscriber:1 --purpose sale --evidence form";
     family.cli("identifiers link --id subscriber:1 --id ctv:tv").await;
     family.cli("opt-out --id subscriber:1 --purpose sale").await;
-    let text = family.cli("opt-in --id subscriber:1 --purpose sale --evidence form").await;
+    let text = family.cli(opt_in).await;
+    assert!(!text.contains("still denies") && !family.denies_sale("--id ctv:tv").await, "{text}");
+    family.cli("opt-out --id subscriber:1 --id ctv:tv --purpose sale").await;
+    let text = family.cli(opt_in).await;
+    assert!(family.denies_sale("--id ctv:tv").await);
     assert!(text.contains("still denies sale for a linked identifier or device"), "{text}");
 }
 

@@ -110,8 +110,8 @@ fn input(page: &Response, name: &str) -> String {
 #[tokio::test]
 async fn opt_in_includes_only_selected_identifiers() {
     let (shop, phone) = (Shop::start("default").await, "--phone +12025550123");
-    shop.cli(&format!("identifiers link {EMAIL} {phone}")).await;
-    let page = shop.resubscribe().await;
+    shop.cli(&format!("opt-out {BOTH} {phone} --purpose sale")).await;
+    let page = shop.opt_in("sale", "").await;
     page.assert_contains("Denied for a linked account ID");
     assert!(!page.body.contains("No opt-outs") && !shop.allows(BOTH).await);
     let page = shop.opt_in("sale", &input(&page, "linked:account")).await;
@@ -120,6 +120,14 @@ async fn opt_in_includes_only_selected_identifiers() {
     let page = shop.opt_in("sale", &input(&page, "linked:phone")).await;
     page.assert_contains("No opt-outs");
     assert!(shop.allows(phone).await && !shop.center(EMAIL, "en").await.contains(HINT));
+}
+
+#[tokio::test]
+async fn no_hint_for_opt_out_of_another_user_of_the_number() {
+    let (shop, phone) = (Shop::start("default").await, "--phone +12025550123");
+    shop.cli(&format!("opt-in {EMAIL} {phone} --purpose sale --evidence form")).await;
+    shop.cli(&format!("opt-out --email bob@example.com {phone} --purpose sale")).await;
+    assert!(!shop.allows(phone).await && !shop.center(EMAIL, "en").await.contains(HINT));
 }
 
 #[tokio::test]
@@ -141,14 +149,19 @@ async fn preference_center_hints_in_every_language() {
 async fn preference_center_shows_a_resubscription_after_a_change_of_address() {
     let shop = Shop::start("default").await;
     shop.cli(&format!("opt-out {BOTH} --purpose marketing.email")).await;
+    shop.cli(&format!("opt-in {EMAIL} --purpose marketing.email --evidence form")).await;
+    let page = shop.center(BOTH, "en").await;
+    assert!(page.contains(r#"name="off" value="marketing.email""#), "{page}");
+    assert!(page.contains(r#"name="on" value="marketing.email""#), "{page}");
+    assert!(!page.contains(r#"name="on" value="marketing""#), "{page}");
     shop.cli(&format!("opt-in {BOTH} --purpose marketing.email --evidence form")).await;
     let moved = "--email new@example.com --id account:4711";
     shop.cli(&format!("identifiers link {moved}")).await;
     for subject in [moved, "--email new@example.com"] {
         let page = shop.center(subject, "en").await;
         assert!(page.contains(r#"name="off" value="marketing.email""#), "{subject}: {page}");
-        assert!(page.contains(r#"name="on" value="marketing.email""#), "{subject}: {page}");
-        assert!(!page.contains(r#"name="on" value="marketing""#), "{subject}: {page}");
+        assert!(!page.contains(r#"name="on" value="marketing"#), "{subject}: {page}");
+        assert!(!page.contains(HINT), "{subject}: {page}");
     }
     shop.cli("purpose put marketing.email --default-in EU=deny").await;
     let page = shop.center(moved, "en").await;
@@ -172,6 +185,7 @@ async fn child_shows_and_revokes_opt_out_of_parent() {
     let shop = Shop::start("brand").await;
     shop.cli(&format!("identifiers link {BOTH}")).await;
     shop.unsubscribe_in_company().await;
+    shop.cli("opt-out --id account:4711 --purpose sale --namespace company").await;
     let page = shop.opt_in("sale", "linked:account=").await;
     page.assert_contains("Denied for a linked account ID");
     assert!(!shop.allows(BOTH).await && shop.center(EMAIL, "en").await.contains(HINT));
@@ -223,8 +237,7 @@ async fn child_includes_identifier_that_only_a_sibling_knows() {
     let shop = Shop::start("brand").await;
     shop.cli("namespace add outlet").await;
     shop.cli("namespace configure outlet --parent company").await;
-    shop.cli(&format!("identifiers link {BOTH} --namespace outlet")).await;
-    shop.cli(&format!("opt-out {EMAIL} --purpose sale")).await;
+    shop.cli(&format!("opt-out {BOTH} --purpose sale --namespace outlet")).await;
     let page = shop.opt_in("sale", "").await;
     page.assert_contains("Denied for a linked account ID");
     assert!(!page.body.contains("another identifier (") && !shop.allows(BOTH).await);
@@ -235,16 +248,19 @@ async fn child_includes_identifier_that_only_a_sibling_knows() {
 #[tokio::test]
 async fn only_parent_hints_that_opt_in_skips_brands() {
     for (namespace, is_parent) in [("company", true), ("brand", false)] {
-        let (shop, hint) = (Shop::start(namespace).await, "each of our brands");
+        let (shop, hint) = (Shop::start(namespace).await, "of our brands");
         shop.cli(&format!("opt-out {EMAIL} --purpose sale")).await;
         assert!(!shop.center(EMAIL, "en").await.contains(hint));
         let page = shop.opt_in("sale", "").await.body;
-        assert_eq!(page.contains("not apply in child namespaces"), is_parent);
+        assert_eq!(page.contains("no consent in child namespaces"), is_parent);
         assert_eq!(shop.center(EMAIL, "en").await.contains(hint), is_parent);
-        let in_brand = shop.allows(&format!("{EMAIL} --namespace brand")).await;
-        assert_eq!(in_brand, !is_parent);
+        let in_brand = format!("{EMAIL} --namespace brand");
+        assert!(shop.allows(&in_brand).await);
         let history = shop.cli(&format!("history {EMAIL} --namespace brand")).await;
         assert_eq!(history.contains("(from a related namespace)"), is_parent);
+        shop.cli(&format!("opt-out {in_brand} --purpose sale")).await;
+        shop.opt_in("sale", "").await;
+        assert_eq!(shop.allows(&in_brand).await, !is_parent);
         shop.resubscribe().await;
         let page = shop.center(EMAIL, "en").await;
         assert!(page.contains(HINT));

@@ -35,10 +35,11 @@ impl Family {
         stderr
     }
 
+    /// Ada has opted out in her account, and then in again with only her address.
     async fn resubscribed() -> Self {
         let family = Self::start().await;
         family.cli(&format!("opt-in {BOTH} {NEWS} --evidence signup")).await;
-        family.cli(&format!("opt-out {EMAIL} {NEWS}")).await;
+        family.cli(&format!("opt-out --id account:4711 {NEWS}")).await;
         family.cli(&format!("opt-in {EMAIL} {NEWS} --evidence form")).await;
         family
     }
@@ -52,9 +53,14 @@ async fn resubscription_takes_effect_and_reports_remaining_opt_outs() {
     let remaining = json!([{ "purpose": "marketing.email", "named": false, "outranked": true }]);
     assert_eq!(family.json("root", &again).await["remaining_opt_outs"], remaining);
     assert_eq!(family.json("form", &again).await.get("remaining_opt_outs"), None);
-    let linked = family.cli("identifiers link --id account:4711 --email new@example.com").await;
+    let linked = family.cli(&format!("identifiers link {BOTH} {NUMBER}")).await;
     assert!(linked.contains("one of these identifiers alone still denies"), "{linked}");
-    assert!(family.allows("--id account:4711 --email new@example.com").await);
+    let moved = "--id account:4711 --email new@example.com";
+    let linked = family.cli(&format!("identifiers link {moved}")).await;
+    assert!(linked.contains("If the person has consented since"), "{linked}");
+    assert!(!family.allows(moved).await);
+    family.cli(&format!("opt-in --id account:4711 {NEWS} --evidence form")).await;
+    assert!(family.allows(moved).await);
     family.cli(&format!("opt-out {EMAIL} {NEWS}")).await;
     let linked = family.cli("identifiers link --id account:4711 --email third@example.com").await;
     assert!(linked.contains("An opt-out still denies marketing.email"), "{linked}");
@@ -135,23 +141,48 @@ async fn placeholder_is_not_linked_and_causes_a_warning() {
 }
 
 #[tokio::test]
-async fn unlink_of_an_old_address_warns_about_its_resubscription() {
+async fn unlink_of_an_old_address_keeps_its_resubscription() {
     let family = Family::start().await;
     family.cli(&format!("opt-out {BOTH} {NEWS}")).await;
     let linked = family.cli(&format!("identifiers link {EMAIL} --email new@example.com")).await;
     assert!(linked.contains("If the person has consented since"), "{linked}");
     family.cli(&format!("opt-in {BOTH} {NEWS} --evidence form")).await;
     let linked = family.cli(&format!("identifiers link {EMAIL} --email next@example.com")).await;
-    assert!(linked.contains("record the consent for each of them"), "{linked}");
+    assert!(!linked.contains("still denies"), "{linked}");
     let effect = family.approve(&format!("identifiers unlink {EMAIL}")).await;
+    assert!(!effect.contains("First record that consent"), "{effect}");
+    assert!(family.allows("--email next@example.com").await);
+}
+
+#[tokio::test]
+async fn unlink_of_an_account_warns_about_its_resubscription() {
+    let family = Family::start().await;
+    family.cli(&format!("opt-out {BOTH} {NEWS}")).await;
+    family.cli(&format!("opt-in --id account:4711 {NEWS} --evidence form")).await;
+    assert!(family.allows(EMAIL).await);
+    let effect = family.approve("identifiers unlink --id account:4711").await;
     assert!(effect.contains("First record that consent for the linked identifier"), "{effect}");
+    assert!(!family.allows(EMAIL).await);
+}
+
+#[tokio::test]
+async fn separation_advises_to_mark_a_shared_number() {
+    let family = Family::start().await;
+    let bob = format!("--email bob@example.com {NUMBER}");
+    family.cli(&format!("identifiers link {bob}")).await;
+    family.cli(&format!("opt-out {BOTH} {NUMBER} {NEWS}")).await;
+    assert!(!family.allows(&bob).await);
+    let effect = family.approve(&format!("identifiers unlink {BOTH} --together")).await;
+    assert!(effect.contains("refrain identifiers mark shared"), "{effect}");
+    assert!(family.allows(&bob).await && !family.allows(BOTH).await);
 }
 
 #[tokio::test]
 async fn separation_in_the_parent_lasts_in_the_brands() {
     let family = Family::start().await;
-    let ada = format!("{BOTH} {NUMBER} --namespace brand");
-    let bob = format!("--email bob@example.com --id account:2 {NUMBER} --namespace sibling");
+    let home = "--email home@example.com";
+    let ada = format!("{BOTH} {home} --namespace brand");
+    let bob = format!("--email bob@example.com --id account:2 {home} --namespace sibling");
     let order = async || {
         family.cli(&format!("identifiers link {ada}")).await;
         family.cli(&format!("identifiers link {bob}")).await
@@ -160,10 +191,10 @@ async fn separation_in_the_parent_lasts_in_the_brands() {
     family.cli(&format!("opt-out {EMAIL} {NEWS}")).await;
     assert!(!family.allows(&bob).await);
     let effect = family.approve(&format!("identifiers unlink {BOTH} --together")).await;
-    assert!(effect.contains("The phone identifier that connected"), "{effect}");
+    assert!(effect.contains("The email identifier that connected"), "{effect}");
     assert!(order().await.contains("marked as shared"));
     assert!(family.allows(&bob).await && !family.allows(&ada).await);
-    family.approve(&format!("identifiers mark personal {NUMBER}")).await;
+    family.approve(&format!("identifiers mark personal {home}")).await;
     order().await;
     assert!(!family.allows(&bob).await);
 }

@@ -145,7 +145,7 @@ pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
             false,
             false,
             "An opt-out still denies",
-            "for a linked identifier or device, and so in every check that includes it.",
+            "for a linked identifier or device, so a check that includes it can be denied.",
         ),
         (
             true,

@@ -205,7 +205,7 @@ async fn outcome(
             p {
                 "The consent to " (titles.list(purposes)) " is in effect for this "
                 (kind_noun(&person.kind)) " alone. "
-                strong { "Checks that include a linked identifier are still denied." }
+                strong { "Checks of a linked identifier are still denied." }
                 " If that identifier is this person's too, record the consent again and include it."
             }
             (details)

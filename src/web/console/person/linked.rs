@@ -55,8 +55,8 @@ pub async fn load(
     let has_opt_in = own.decisions.iter().any(|own| ChoiceKind::of(own) == Some(ChoiceKind::OptIn));
     let notice = html! {
         @if is_parent && has_opt_in {
-            p.notice { "An opt-in here does not apply in child namespaces, where earlier opt-outs \
-                still deny. Record it in each one that the consent covers." }
+            p.notice { "An opt-in here gives no consent in child namespaces, and does not revoke \
+                the opt-outs that were made there. Record it in each one that the consent covers." }
         }
     };
     let identifiers = linked.into_iter().map(|(subject, denied)| LinkedIdentifier {

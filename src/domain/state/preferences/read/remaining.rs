@@ -28,11 +28,12 @@ impl State {
         }
         let check = web.check(self, &web.named, self.evaluation_time(at));
         let is_device = |id: Id| web.people[id].kind == Kind::Device;
-        let persons = web
-            .named
-            .iter()
-            .flat_map(|id| web.person(*id, |one| web.is_exclusive(one) || is_device(one)));
-        let all: Vec<Id> = web.named.iter().copied().chain(persons).collect();
+        let is_reported = |id: Id| web.is_exclusive(id) || is_device(id);
+        let persons = web.named.iter().flat_map(|id| web.person(*id, is_reported));
+        // A number or custom ID can have devices without belonging to any person.
+        let owners = web.named.iter().filter(|id| web.is_exclusive(**id));
+        let attached = owners.flat_map(|id| web.people.linked(*id)).filter(|id| is_reported(*id));
+        let all: Vec<Id> = web.named.iter().copied().chain(persons).chain(attached).collect();
         let purposes = self.registry.purposes().filter(|one| !one.essential && wanted(&one.name));
         let remaining = purposes.filter_map(|purpose| {
             let id = self.registry.id(&purpose.name)?;

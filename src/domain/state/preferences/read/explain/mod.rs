@@ -160,8 +160,8 @@ impl Subject<'_> {
         evaluation.default_rule(tokens, self.audience, explanation)
     }
 
-    /// Attributes an ALLOW to the recipient if an identifier is denied on its own, or to a linked
-    /// identifier that has taken an opt-out back.
+    /// Attributes an ALLOW to the recipient if an identifier is denied on its own, or to the
+    /// opt-in that revoked an opt-out without being a consent of an identifier in the check.
     fn credit_consent(&self, evaluation: &Evaluation<'_>, check: Check<'_>, of: &mut Explanation) {
         let (web, purpose) = (&self.web, evaluation.id);
         let is_denied =
@@ -172,14 +172,22 @@ impl Subject<'_> {
             let mut own = web.people[*id].choices_of(ChoiceKind::OptOut);
             own.any(|one| check.registry.covers(one.purpose(), purpose))
         };
+        let revocation = |id: Id| {
+            if let Some(own) = consent(id) {
+                return (!web.named.contains(&id)).then_some(own);
+            }
+            // An account's or the parent's opt-in can revoke an opt-out without giving consent.
+            let opt_ins = web.people[id].choices_of(ChoiceKind::OptIn);
+            let valid = opt_ins.filter(|one| check.is_valid(one, purpose));
+            Some((id, valid.max_by_key(|one| one.at)?))
+        };
+        let holders = web.joined_person().into_iter().chain(web.named.iter().copied());
         let (rule, id, held) = if web.named.iter().any(is_denied)
             && let Some(held) = address.filter_map(consent).next()
         {
             (Rule::AddressDecides, held.0, held)
         } else if of.statement.is_none()
-            && let Some(held) =
-                web.joined_person().into_iter().filter(has_opted_out).find_map(consent)
-            && !web.named.contains(&held.0)
+            && let Some(held) = holders.filter(has_opted_out).find_map(revocation)
         {
             (Rule::EarlierAddress, web.named[0], held)
         } else {

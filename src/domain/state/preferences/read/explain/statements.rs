@@ -66,7 +66,8 @@ impl Subject<'_> {
                     key,
                 })
             });
-            for choice in web.people[holder].choices.iter().copied().chain(pending) {
+            let choices = web.people[holder].choices.iter().copied();
+            for choice in choices.chain(pending).chain(self.opt_ins_of_relatives(holder)) {
                 if matches!(choice.kind, ChoiceKind::OptIn | ChoiceKind::Unconfirmed)
                     && state.registry.covers(choice.purpose(), purpose)
                     && deciding.is_none_or(|one| one.event_id() != choice.record.event_id())
@@ -76,6 +77,26 @@ impl Subject<'_> {
             }
         }
         found
+    }
+
+    /// Returns an identifier's opt-ins in the family's other children, which no check reads.
+    fn opt_ins_of_relatives(&self, id: Id) -> impl Iterator<Item = Choice> {
+        let (web, state) = (&self.web, self.state);
+        let in_relatives = web.spellings_of(id).filter(|one| {
+            one.namespace != web.namespace && state.namespaces.parent(one.namespace).is_some()
+        });
+        in_relatives.flat_map(|one| {
+            let key = Key::new(one.namespace, one.subject.token);
+            let opt_ins = state.records.get(&key).visible().filter(|record| record.opts_in());
+            opt_ins.map(move |record| Choice {
+                kind: ChoiceKind::OptIn,
+                at: record.stated_at(),
+                origin: Origin::Relative,
+                author: Author::Unknown,
+                record: *record,
+                key,
+            })
+        })
     }
 
     /// Returns the opt-outs that would deny the purpose if nothing outranked or suspended them.
@@ -133,8 +154,13 @@ impl Subject<'_> {
         if visibility < if is_own { Visibility::Preferences } else { Visibility::History } {
             // An opt-out affects the decision wherever it came from. Another opt-in is private,
             // unless it is the consent of an identifier in the check.
-            return (!is_opt_in || choice.is_from_account() && web.named.contains(&holder))
-                .then_some(statement);
+            if is_opt_in {
+                if !choice.is_from_account() || choice.origin != Origin::Here {
+                    return None;
+                }
+                statement.identifier = Some(self.position(holder)?);
+            }
+            return Some(statement);
         }
         let list = state.namespaces.list_info(choice.key.namespace());
         statement.list = list.map_or_default(|list| list.name.to_string());
