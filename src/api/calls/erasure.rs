@@ -242,7 +242,7 @@ impl Api {
                 let others = scope.0.iter().zip(&whole.0).map(|((_, covered), (_, all))| {
                     types(all).len().saturating_sub(types(covered).len())
                 });
-                let unlinked = if erase.whole_person { state.consenting_with(&whole) } else { 0 };
+                let spared = state.spared_by(&whole, erase.whole_person);
                 let heads = scope.0.iter().map(|(namespace, tokens)| {
                     let heads = tokens.iter().map(|subject| Head {
                         token: subject.token,
@@ -251,7 +251,7 @@ impl Api {
                     heads.collect()
                 });
                 let preview = ErasePersonResponse {
-                    other_identifiers: count(others.max().unwrap_or(0) + unlinked),
+                    other_identifiers: count(others.max().unwrap_or(0) + spared),
                     scope: format!("{:016x}", scope.digest()),
                     removed_by: Some(responses::timestamp(self.removal_due_at(at))),
                     needs_several_accounts: state.evidence_of_others(erase, &scope)

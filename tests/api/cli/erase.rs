@@ -177,11 +177,21 @@ async fn erasure_of_a_guest_spares_the_account_that_shares_the_number() {
 }
 
 #[tokio::test]
-async fn preview_names_devices_and_counts_ids_that_are_not_linked() {
+async fn preview_names_devices_and_counts_identifiers_that_others_use() {
     let shell = Shell::new(Node::start().await);
     shell.script(FAMILY).await;
     shell.consent("--namespace films --email ada@example.com --id device:own --id crm:5").await;
-    let preview =
-        shell.expect("erase --email ada@example.com --namespace films --dry-run", 0).await;
-    assert_contains(&preview, &["1 device ID", "not covered: 1 linked identifier"]);
+    let erase = "erase --email ada@example.com --namespace films --dry-run";
+    let preview = shell.expect(erase, 0).await;
+    assert_contains(&preview, &["1 crm identifier, 1 device ID, 1 email address\n"]);
+
+    for address in ["ada@example.com", "ben@example.com"] {
+        let line = format!("identifiers link --email {address} --phone +12025550142");
+        shell.expect(&format!("{line} --namespace films"), 0).await;
+    }
+    let stays = "1 email address (not covered: 1 linked identifier)";
+    assert_contains(&shell.expect(erase, 0).await, &[stays, "may be another customer's"]);
+    // A number that has also consented counts once.
+    shell.consent("--namespace films --email ada@example.com --phone +12025550142").await;
+    assert_contains(&shell.expect(erase, 0).await, &[stays]);
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{scope::ErasureScope, whole_person::WholePerson};
+use crate::decision::Kind;
 use crate::state::preferences::Key;
-use crate::state::preferences::people::graph::Graph;
+use crate::state::preferences::people::{graph::Graph, search::Depth};
 use crate::state::preferences::store::record::Statement;
 use crate::state::{State, registry::NamespaceId};
 use crate::{
@@ -78,20 +79,46 @@ impl State {
         Ok(others.into_iter().filter(|one| remains(one)).filter_map(|one| one.evidence).collect())
     }
 
-    /// Counts the tokens outside a scope that have consented together with one inside it, such as
-    /// IDs of a type that is not linked. The result is that of the namespace with the most.
-    pub fn consenting_with(&self, scope: &ErasureScope) -> usize {
+    /// Counts the identifiers that are connected to a scope, but that following links does not
+    /// cover. The result is that of the namespace with the most.
+    ///
+    /// These are the numbers and other attached identifiers that someone else uses too. With
+    /// `with_consents`, they include the tokens that have consented together with a covered one,
+    /// such as IDs of a type that is not linked.
+    pub fn spared_by(&self, scope: &ErasureScope, with_consents: bool) -> usize {
         let counts = scope.0.iter().filter_map(|(name, covered)| {
             let id = self.namespaces.id(name).ok()?;
-            let named = self.evidence_naming(id, covered).into_iter().flat_map(|(_, all)| all);
-            let mut others: BTreeSet<Token> = named.collect();
+            let shared = self.attached_outside(id, covered);
+            let mut others = BTreeSet::new();
+            if with_consents {
+                others
+                    .extend(self.evidence_naming(id, covered).into_iter().flat_map(|(_, all)| all));
+            }
             others.retain(|token| {
-                covered.iter().all(|one| one.token != *token)
+                covered.iter().chain(shared.iter().flatten()).all(|one| one.token != *token)
                     && self.records.get(&Key::new(id, *token)).visible().any(Statement::opts_in)
             });
-            Some(others.len())
+            Some(shared.len() + others.len())
         });
         counts.max().unwrap_or(0)
+    }
+
+    /// Returns the tokens of each identifier that is attached to the `covered` ones and is not
+    /// among them, except for devices.
+    fn attached_outside(
+        &self,
+        id: NamespaceId,
+        covered: &[SubjectToken],
+    ) -> Vec<Vec<SubjectToken>> {
+        if !self.supports(Feature::LatestWish) {
+            return Vec::new();
+        }
+        let starts = covered.iter().map(|one| (id, vec![one.clone()])).collect();
+        let web = self.web_around(id, &starts, Depth::Stored);
+        let mut attached: BTreeSet<_> =
+            web.named.iter().flat_map(|one| web.people.attached(*one)).collect();
+        attached.retain(|one| !web.named.contains(one) && web.people[*one].kind != Kind::Device);
+        attached.into_iter().map(|one| web.tokens(self, one)).collect()
     }
 
     /// Returns the revision and tokens of all evidence that names one of the subjects.
