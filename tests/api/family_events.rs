@@ -29,9 +29,12 @@ async fn brand_without_own_token() -> Shop {
 #[tokio::test]
 async fn history_and_export_have_parent_opt_out_once_and_none_of_sibling() {
     let shop = brand_without_own_token().await;
-    for command in ["history", "history --linked", "audit export --of-namespace brand"] {
+    // The address and the account each have a notice.
+    for (command, notices) in
+        [("history", 1), ("history --linked", 2), ("audit export --of-namespace brand", 1)]
+    {
         let output = shop.cli(&format!("{command} {EMAIL} -o json")).await;
-        assert_eq!(output.matches("\"INHERITED\"").count(), 1, "{output}");
+        assert_eq!(output.matches("\"INHERITED\"").count(), notices, "{command}: {output}");
         assert!(!output.contains("analytics") && !output.contains("outlet"), "{output}");
     }
 }

@@ -67,22 +67,22 @@ async fn history_of_several_identifiers_is_merged() {
     node.preferences().set_opt_out(both).await.expect("both");
     node.opt_out("ada@work.example", "sharing").await;
     let found = list(&node, &["ada@work.example", "ada@example.com"], 10, 0).await.expect("list");
-    assert_eq!(revisions(&found.events), [6, 5, 4, 3, 2], "each event should appear once");
-    let [.., linked, shared, _] = &found.events[..] else {
-        panic!("expected five events");
+    assert_eq!(revisions(&found.events), [5, 4, 3, 2], "each event should appear once");
+    let [_, linked, shared, first] = &found.events[..] else {
+        panic!("expected four events");
     };
     assert_eq!(
         linked.signal(),
         Signal::Link,
         "the earlier opt-out should propagate to the linked identifier"
     );
-    assert_eq!(linked.follows, found.events[4].id);
+    assert_eq!(linked.follows, first.id);
     assert_eq!((shared.kind(), shared.signal()), (EventKind::OptOut, Signal::Operator));
     assert_eq!(shared.principal, "local");
     let previous: Vec<u64> = shared.tokens.iter().map(|token| token.previous_revision).collect();
     assert_eq!(previous, [2, 0]);
     let unknown = list(&node, &["nobody@example.com"], 10, 0).await.expect("list");
-    assert!(unknown.events.is_empty() && unknown.revision == 6);
+    assert!(unknown.events.is_empty() && unknown.revision == 5);
 }
 
 #[tokio::test]

@@ -350,9 +350,12 @@ async fn placeholders_connect_nobody() {
         company.opt_out(&format!("email:ada@example.com {null}")).await;
         brand.expect("email:bob@example.com account:3", Decision::Allow, "").await;
     }
-    company
-        .expect("email:bob@example.com account:null", Decision::Deny, "VALUE_PLACEHOLDER account")
-        .await;
+    // Ada's opt-out counts for the placeholder alone, but only an anonymous one reaches Bob.
+    let bob = "email:bob@example.com account:null";
+    company.expect("account:null", Decision::Deny, "VALUE_PLACEHOLDER account").await;
+    company.expect(bob, Decision::Allow, "VALUE_PLACEHOLDER account").await;
+    company.opt_out("account:null").await;
+    company.expect(bob, Decision::Deny, "VALUE_PLACEHOLDER account").await;
 }
 
 #[tokio::test]

@@ -16,7 +16,8 @@ use test_support::{
 use tonic::{Code, Status};
 
 use super::{
-    principals::{ADA, grant, with_principals},
+    cli::apply::{approve_all, run_as},
+    principals::{ADA, ada_and_grace, grant, with_principals},
     rest::lookups::email as in_json,
     support::{Node, assert_rejected},
 };
@@ -32,6 +33,16 @@ async fn link(
     let request = LinkIdentifiersRequest { identifiers, ..LinkIdentifiersRequest::default() };
     let response = node.preferences().link_identifiers(request).await;
     response.map(tonic::Response::into_inner)
+}
+
+/// Starts a node with the principals `ada` and `grace`, whose default namespace does not link
+/// phone numbers.
+pub async fn node_that_links_no_numbers() -> Node {
+    let node = ada_and_grace().await;
+    let line = "namespace configure default --linked-types email,account --propose";
+    run_as(&node, "ada", line, 0).await;
+    approve_all(&node).await;
+    node
 }
 
 async fn decision(node: &Node, identifier: Identifier, purpose: &str) -> Decision {
@@ -64,13 +75,22 @@ async fn invalid_link_is_rejected() {
     for (identifiers, reason) in [
         (vec![], "IDENTIFIERS_REQUIRED"),
         (vec![email(ADA)], "LINK_INVALID"),
-        (vec![email(ADA), value("card", "1")], "LINK_INVALID"),
         (vec![value("ctv", "1"), value("device", "d-1")], "LINK_INVALID"),
         (vec![email(ADA), email(ADA)], "LINK_INVALID"),
     ] {
         let response = link(&node, identifiers).await;
         assert_rejected(response, Code::InvalidArgument, reason);
     }
+
+    let node = node_that_links_no_numbers().await;
+    let request = |other| {
+        let identifiers = vec![email(ADA), other];
+        with_token("ada", LinkIdentifiersRequest { identifiers, ..Default::default() })
+    };
+    let number = node.preferences().link_identifiers(request(value("phone", "+12025550142"))).await;
+    assert_rejected(number, Code::InvalidArgument, "LINK_INVALID");
+    // A custom ID is attached, even if its type is not listed.
+    node.preferences().link_identifiers(request(value("card", "1"))).await.expect("attached");
 }
 
 /// Returns the identifier types of each person. Asserts that every identifier has a subject token.

@@ -12,13 +12,14 @@ use serde_json::{Value, json};
 use test_support::{
     assert_contains,
     builders::{check_request, email, evidence, stream_request, value},
-    http::{json, send},
+    http::{json, send, send_as},
     root,
 };
 use tonic::{Code, codec::CompressionEncoding::Gzip};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use super::{
+    identifiers::node_that_links_no_numbers,
     parent_namespace::add_company_and_brand,
     principals::ADA,
     support::{Node, assert_rejected},
@@ -147,9 +148,10 @@ async fn error_names_the_position_and_type_of_the_identifier() {
         assert_contains(&response.body, &[expected]);
         assert!(!response.body.contains(ADA), "{}", response.body);
     }
-    let body = json!({ "identifiers": [{ "type": "account", "value": "42" }, { "type": "loyalty_id", "value": "1" }] });
-    let response = json(&node, "POST", "/v1/default/identifiers:link", &body).await;
-    assert_contains(&response.body, &["LINK_INVALID", "identifier 2"]);
+    let node = node_that_links_no_numbers().await;
+    let body = json!({ "identifiers": [{ "type": "account", "value": "42" }, { "type": "phone", "value": "+12025550142" }] });
+    let response = send_as(&node, "ada", "POST", "/v1/default/identifiers:link", &body).await;
+    assert_contains(&response.body, &["LINK_INVALID", "identifier 2, type `phone`"]);
 }
 
 #[tokio::test]

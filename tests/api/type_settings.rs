@@ -98,7 +98,7 @@ async fn unknown_type_gets_no_alias_that_cannot_help() {
     let node = Node::start().await;
     opt_out(&node, "account:1 --email ada@example.com").await;
     for id in ["user_id:1", "client_id:1", "user_id:bob@example.com", "md5_email:abcd"] {
-        check(&node, id, 0).await;
+        check(&node, &format!("{id} --id device:tablet"), 0).await;
         let output = cli(&node, "doctor", 0).await;
         assert_contains(&output, &["`account`", "if the type is correct, declare it"]);
         assert!(output.contains("user_id") && !output.contains("--type-aliases"), "{output}");
@@ -108,9 +108,10 @@ async fn unknown_type_gets_no_alias_that_cannot_help() {
 #[tokio::test]
 async fn misplaced_identifiers_are_neither_shown_nor_unbounded() {
     let node = Node::start().await;
+    let known = json!({ "type": "device", "value": "tablet" });
     for number in 0..40 {
         let swapped = json!({ "type": format!("ada{number}x"), "value": "account" });
-        let body = json!({ "identifiers": [swapped], "purpose": "sale" });
+        let body = json!({ "identifiers": [swapped, known], "purpose": "sale" });
         call(&node, "POST", "/v1/default/check", &body).await.ok();
     }
     let metrics = get(&node, "/metrics").await.body;

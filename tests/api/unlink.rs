@@ -57,14 +57,17 @@ impl Family {
 
 #[tokio::test]
 async fn options_decide_which_opt_outs_end() {
-    for (flags, label, ends) in [
-        ("", "a remaining account identifier would lose", true),
-        ("--keep-opt-outs", "keeping opt-outs", false),
-        ("--id account:4711 --together", "together", false),
+    let together = "--id account:4711 --together";
+    for (second_account, flags, label, ends) in [
+        (BOTH, "", "a remaining account identifier would lose", true),
+        (BOTH, "--keep-opt-outs", "keeping opt-outs", false),
+        ("--id account:4711", together, "together", false),
+        // Both accounts use the address, so it is marked as shared and speaks for neither.
+        (BOTH, together, "a named account identifier would lose", true),
     ] {
         let family = Family::start().await;
         family.link_and_opt_out("default", &["default"]).await;
-        family.cli(&format!("identifiers link {BOTH} --id account:2")).await;
+        family.cli(&format!("identifiers link {second_account} --id account:2")).await;
         let line = format!("identifiers unlink {EMAIL} {flags}");
         let proposed = family.json("root", line.trim()).await;
         assert_eq!(proposed["unlink_effect"]["stays_linked"], false);
@@ -75,7 +78,7 @@ async fn options_decide_which_opt_outs_end() {
         assert_eq!(status, 0, "{stderr}");
         assert!(!ends || stderr.contains(label), "{stderr}");
         let check = family.run("root", "check --id account:4711 --purpose sale");
-        assert_eq!(check.await.0 == 0, ends, "{flags}");
+        assert_eq!(check.await.0 == 0, ends, "{second_account}, {flags}");
     }
 }
 

@@ -103,10 +103,10 @@ async fn rows_are_judged_by_the_dates_of_all_earlier_choices() {
     fixture.run("auditor", &format!("{AUDIT} --only-if month=2"), 2).await;
     fixture.run("sender", AUDIT, 77).await;
     fixture.run("auditor", &AUDIT.replace("marketing.email", "service.legal"), 65).await;
-    // A linked address inherits the opt-outs, but not the opt-ins.
-    fixture.log("lovelace", &[1, 3, 5]);
+    // Each opt-out follows the person until it is taken back where it was made.
+    fixture.log("lovelace", &[1, 3, 5, 7, 9, 11]);
     fixture.run("auditor", AUDIT, 3).await;
-    assert_eq!(fixture.months("wrongful"), [3, 5]);
+    assert_eq!(fixture.months("wrongful"), [3, 7, 11]);
     assert!(revision.is_u64() && status().await == revision);
 }
 

@@ -104,8 +104,11 @@ async fn unread_date_is_reported_if_a_row_meets_a_consent() {
 async fn joined_accounts_are_reported_and_rows_count_once() {
     let list = "email,phone,Customer\nb@example.com,+12025550101,2\nunknown@example.com,,3\n";
     let fixture = Fixture::with_list(list).await;
-    let first = fixture.opt_in("--email a@example.com --phone +12025550101 --id account:1").await;
-    assert!(!first.contains("linked"), "{first}");
+    // A shared number joins nobody, but a shared address does.
+    for person in ["--email a@example.com --id account:1", "--email b@example.com --id account:5"] {
+        let output = fixture.opt_in(&format!("{person} --phone +12025550101")).await;
+        assert!(!output.contains("linked"), "{output}");
+    }
     let output = fixture.run("import list.csv --purpose sale --column account=Customer", 0).await;
     assert_contains(&output, &["imported 2 of 2 rows: 2 new", "linked two accounts", "(line 2)"]);
     let output = fixture.opt_in("--email b@example.com --id account:4").await;

@@ -326,24 +326,36 @@ async fn rejected_signal_still_opts_out_its_valid_identifiers() {
 }
 
 #[tokio::test]
-async fn link_that_crosses_the_identifier_limit_fails() {
+async fn link_that_crosses_the_identifier_limit_makes_room_and_keeps_opt_outs() {
     let node = Node::start().await;
     crate::parent_namespace::add_company_and_brand(&node).await;
-    let link = async |namespace: &str, numbers: std::ops::Range<u8>| {
-        let emails = numbers.map(|number| email(&format!("p{number}@example.com")));
-        let body = json!({ "identifiers": emails.collect::<Vec<_>>() });
-        let path = format!("/v1/{namespace}/identifiers:link");
-        json(&node, "POST", &path, &body).await
-    };
-    link("default", 0..15).await.ok();
-    let crossing = link("default", 14..17).await;
-    // The limit also counts a sibling's links.
-    link("brand", 0..16).await.ok();
     let settings = json!({ "parent": "company" });
     (json(&node, "PUT", "/admin/v1/namespaces/outlet", &settings).await).ok();
-    for response in [crossing, link("outlet", 15..17).await] {
-        let problem = response.json();
-        assert_eq!(problem["reason"], "LINK_INVALID", "{problem}");
-        assert_eq!(problem["outcome"], "not_applied");
+    let address = |number: u8| email(&format!("p{number}@example.com"));
+    let link = async |namespace: &str, numbers: std::ops::Range<u8>| {
+        let body = json!({ "identifiers": numbers.map(address).collect::<Vec<_>>() });
+        json(&node, "POST", &format!("/v1/{namespace}/identifiers:link"), &body).await.ok();
+    };
+    let opt_out = async |namespace: &str, purpose: &str| {
+        let body = json!({ "identifiers": [address(14)], "preferences": { purpose: "out" } });
+        json(&node, "PATCH", &format!("/v1/{namespace}/preferences"), &body).await.ok();
+    };
+    let denied = async |namespace: &str, purpose: &str| {
+        let mut count = 0;
+        for number in 0..17 {
+            let body = json!({ "identifiers": [address(number)], "purpose": purpose });
+            let response = json(&node, "POST", &format!("/v1/{namespace}/check"), &body).await;
+            count += usize::from(response.ok()["decision"] == "deny");
+        }
+        count
+    };
+    // The limit also counts a sibling's links.
+    for (first, second) in [("default", "default"), ("brand", "outlet")] {
+        link(first, 0..15).await;
+        opt_out(second, "analytics").await;
+        link(second, 14..17).await;
+        opt_out(second, "marketing").await;
+        assert_eq!(denied(second, "analytics").await, 17, "{second}");
+        assert_eq!(denied(second, "marketing").await, 16, "{second}");
     }
 }
