@@ -59,8 +59,9 @@ impl<'a> Question<'a> {
     /// Returns the statements that deny only their own identifier.
     fn own_denials(self, id: Id) -> impl Iterator<Item = &'a Choice> {
         let Self { check, purpose, source } = self;
-        check.people[id].choices.iter().filter(move |choice| {
-            self.applies(choice)
+        self.covering(id, source).filter(move |choice| {
+            self.counts_here(choice)
+
                 && match choice.kind {
                     ChoiceKind::Erasure => true,
                     ChoiceKind::Bounce => {
@@ -86,7 +87,7 @@ impl<'a> Question<'a> {
                 .for_each(|opt_out| visit((holder, opt_out)));
         }
         for holder in people.attached(id).into_iter().filter(|one| people[*one].reaches_users()) {
-            let is_own = |opt_in: &&Choice| match opt_in.author {
+            let is_own = |opt_in: &Choice| match opt_in.author {
                 Author::Anonymous => true,
                 Author::Unknown => false,
                 Author::Named(author) | Author::Account(author) => {
@@ -94,8 +95,7 @@ impl<'a> Question<'a> {
                 }
             };
             for opt_out in self.opt_outs(holder).filter(|one| one.author == Author::Anonymous) {
-                let mut opt_ins = people[holder].choices_of(ChoiceKind::OptIn).filter(is_own);
-                if !opt_ins.any(|opt_in| self.revokes(opt_in, opt_out)) {
+                                if !self.revoking(holder, opt_out).any(is_own) {
                     visit((holder, opt_out));
                 }
             }
@@ -184,29 +184,41 @@ impl<'a> Question<'a> {
     fn recipients_take_back(self, denied: Id, denial: &Choice) -> bool {
         let check = self.check;
         check.recipients(self.purpose).all(|recipient| {
-            check.people[recipient].choices_of(ChoiceKind::OptIn).any(|opt_in| {
-                self.revokes(opt_in, denial) && check.speaks_for(recipient, opt_in, denied)
-            })
+                        self.revoking(recipient, denial).any(|one| check.speaks_for(recipient, one, denied))
         })
     }
 
     fn opt_outs(self, holder: Id) -> impl Iterator<Item = &'a Choice> {
-        let all = self.check.people[holder].choices_of(ChoiceKind::OptOut);
-        all.filter(move |opt_out| self.applies(opt_out))
+                let all = self.covering(holder, self.source);
+        all.filter(move |one| one.kind == ChoiceKind::OptOut && self.counts_here(one))
     }
 
-    /// Returns whether a statement covers the purpose, and counts in this namespace.
-    fn applies(self, choice: &Choice) -> bool {
-        let Self { check, source, .. } = self;
-        check.registry.covers(choice.purpose(), source)
-            && (choice.origin != Origin::Relative
-                || check.is_within_any(source, &check.people.family_purposes))
+    /// Returns an identifier's statements about a purpose and its ancestors.
+    fn covering(self, id: Id, purpose: PurposeId) -> impl Iterator<Item = &'a Choice> {
+        let choices = &self.check.people[id].choices;
+        self.check.registry.path(purpose).flat_map(|step| choices.about(step))
+    }
+
+    fn counts_here(self, choice: &Choice) -> bool {
+        choice.origin != Origin::Relative
+            || self.check.is_within_any(self.source, &self.check.people.family_purposes)
     }
 
     fn takes_back(self, id: Id, denial: &Choice) -> bool {
-        let mut opt_ins = self.check.people[id].choices_of(ChoiceKind::OptIn);
-        opt_ins.any(|opt_in| self.revokes(opt_in, denial))
+        self.revoking(id, denial).next().is_some()
     }
+
+    /// Returns an identifier's opt-ins that revoke a denial. Only a consent replaces an ended one.
+    fn revoking(self, id: Id, denial: &Choice) -> impl Iterator<Item = &'a Choice> {
+        let Self { check, purpose, source } = self;
+        let related = (source != purpose).then(|| self.covering(id, purpose));
+        self.covering(id, source).chain(related.into_iter().flatten()).filter(move |one| {
+            one.kind == ChoiceKind::OptIn
+                && (denial.kind != ChoiceKind::OptIn || check.is_own_consent(id, one, purpose))
+                && self.revokes(one, denial)
+        })
+    }
+
 
     /// Returns whether an opt-in is valid, newer than a denial, and at least as specific.
     fn revokes(self, opt_in: &Choice, denial: &Choice) -> bool {

@@ -119,8 +119,12 @@ impl<'a> Check<'a> {
     /// Like [`Self::denials`], but ignores the purpose's descendants.
     pub fn direct_denials(self, purpose: PurposeId) -> Vec<Denial<'a>> {
         let mut denials = Vec::new();
-        if self.people.choices().next().is_some() {
-            for &source in [purpose].iter().chain(self.registry.also_denied_by(purpose)) {
+                for &source in [purpose].iter().chain(self.registry.also_denied_by(purpose)) {
+            let may_deny = |one: &Choice| {
+                self.registry.covers(one.purpose(), source)
+                    && !(one.kind == ChoiceKind::OptIn && self.is_valid(one, source))
+            };
+            if self.people.choices().any(may_deny) {
                 Question { check: self, purpose, source }.answer(&mut denials);
             }
         }
@@ -212,7 +216,7 @@ impl<'a> Check<'a> {
             consent(address).is_some()
                 && opt_ins.any(|opt_in| {
                     self.speaks_for(address, opt_in, id)
-                        || has_own && !self.is_for_other_account(opt_in, id)
+                        || has_own && !self.is_for_other_account(address, opt_in, id)
                 })
         };
         self.addresses(purpose).next().is_some() && self.addresses(purpose).all(covers)
@@ -222,7 +226,7 @@ impl<'a> Check<'a> {
     fn speaks_for(self, recipient: Id, opt_in: &Choice, other: Id) -> bool {
         let people = self.people;
         let is_in_check = |id: Id| self.persons().any(|named| people[named].person.contains(&id));
-        if self.is_for_other_account(opt_in, other) {
+        if self.is_for_other_account(recipient, opt_in, other) {
             return false;
         }
         if people[recipient].is_personal() || self.persons().next().is_none() {
@@ -240,8 +244,10 @@ impl<'a> Check<'a> {
     }
 
     /// An account has the opt-ins that named it, so a recipient's can only add somebody else's.
-    fn is_for_other_account(self, opt_in: &Choice, id: Id) -> bool {
-        self.people[id].kind == Kind::Account && opt_in.record.named_account()
+        fn is_for_other_account(self, recipient: Id, opt_in: &Choice, id: Id) -> bool {
+        let is_account = |id: Id| self.people[id].kind == Kind::Account;
+        is_account(id)
+            && (is_account(recipient) || opt_in.is_from_account() || opt_in.record.named_account())
     }
 
     /// Returns whether an opt-in is a consent of its holder, and does not merely revoke opt-outs.

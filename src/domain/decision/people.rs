@@ -139,6 +139,40 @@ impl Choice {
     }
 }
 
+/// An identifier's statements, sorted by purpose and in the same order on every node.
+#[derive(Debug, Clone, Default)]
+pub struct Choices(SmallVec<Choice, 1>);
+
+impl std::ops::Deref for Choices {
+    type Target = [Choice];
+
+    fn deref(&self) -> &[Choice] {
+        &self.0
+    }
+}
+
+impl Choices {
+    pub fn push(&mut self, choice: Choice) {
+        let rank = |one: &Choice| (one.purpose(), one.key, one.record.selector());
+        let at = self.partition_point(|one| rank(one) <= rank(&choice));
+        self.0.insert(at, choice);
+    }
+
+    pub fn retain(&mut self, is_wanted: impl Fn(&Choice) -> bool) {
+        self.0.retain(|one| is_wanted(one));
+    }
+
+    pub fn set_author(&mut self, index: usize, author: Author) {
+        self.0[index].author = author;
+    }
+
+    /// Returns the statements about exactly this purpose.
+    pub fn about(&self, purpose: PurposeId) -> impl Iterator<Item = &Choice> {
+        let first = self.partition_point(|one| one.purpose() < purpose);
+        self[first..].iter().take_while(move |one| one.purpose() == purpose)
+    }
+}
+
 #[derive(Debug, Clone)]
 pub struct Identifier {
     pub identifier_type: IdentifierType,
@@ -146,7 +180,7 @@ pub struct Identifier {
     pub role: Role,
     /// `false` for another spelling of an unknown identifier in a ring.
     pub is_primary: bool,
-    pub choices: SmallVec<Choice, 1>,
+    pub choices: Choices,
     /// The identifiers with which it was named, and the namespace that did so.
     pub links: SmallVec<(Id, NamespaceId), 2>,
     /// The personal identifiers of its person in ascending order, if it is one of them.
@@ -162,7 +196,7 @@ impl Identifier {
             identifier_type,
             role: Role::Personal,
             is_primary: false,
-            choices: SmallVec::new(),
+            choices: Choices::default(),
             links: SmallVec::new(),
             person: SmallVec::new(),
             is_household: false,
@@ -258,7 +292,7 @@ impl People {
     }
 
     pub fn choices(&self) -> impl Iterator<Item = &Choice> + Clone {
-        self.identifiers.iter().flat_map(|one| &one.choices)
+        self.identifiers.iter().flat_map(|one| one.choices.iter())
     }
 }
 

@@ -150,10 +150,11 @@ impl<'a> View<'a> {
                 && one.origin == Origin::Here
                 && state.records.get(&one.key).iter().any(|record| *record == one.record)
         };
-        own.choices.extend(web.people[id].choices.iter().filter(is_stored).copied());
+                let stored = web.people[id].choices.iter().filter(is_stored).copied();
+
         let notices = web.notices.iter().filter(|one| one.key.token() == token);
-        own.choices
-            .extend(notices.clone().filter(|n| !n.record.is_lifted()).map(Notice::as_opt_out));
+                let reported = notices.clone().filter(|one| !one.record.is_lifted()).map(Notice::as_opt_out);
+        stored.chain(reported).for_each(|choice| own.choices.push(choice));
         let mut people = People { identifiers: vec![own], ..People::default() };
         people.find_persons();
         let notices = notices.map(|one| one.record).collect();

@@ -136,9 +136,7 @@ impl<'s> Search<'s> {
         if known.is_none() {
             self.classify(id, first, first_edge);
         }
-        // The order of partitions and records differs between nodes.
-        let choices = &mut self.web.people.identifiers[id].choices;
-        choices.sort_unstable_by_key(|one| (one.key, one.record.selector()));
+        
         id
     }
 
@@ -302,7 +300,10 @@ impl<'s> Search<'s> {
     fn add_notice(&mut self, id: Id, (key, origin): (Key, Origin), one: &Statement, trust: Trust) {
         // A gate must also know what an account has lifted in the parent.
         let counts = origin == Origin::Here || self.depth == Depth::Notices && one.is_lifted();
-        if counts && trust > Trust::Ambiguous {
+                if counts && trust == Trust::Ambiguous {
+            // Only the links tell whether it reports this token's own opt-out in a relative.
+            self.web.is_truncated |= self.depth == Depth::Notices;
+        } else if counts {
             let notice = Notice { identifier: id, key, record: *one };
             self.web.notices.push(notice);
             if self.depth == Depth::Notices && !one.is_lifted() {
@@ -394,6 +395,17 @@ impl<'s> Search<'s> {
         for (id, key, origin, Consent { author, is_from_account, record }) in
             self.consents.drain(..)
         {
+                        // An opt-out replaces its holder's opt-ins, unless they expire.
+            let replaces = |one: &Choice| {
+                (one.kind, one.key) == (ChoiceKind::OptOut, key)
+                    && !(one.record.is_signal() || one.record.is_kept())
+                    && one.record.revision() > record.revision()
+                    && one.at >= record.stated_at()
+            };
+            let is_lasting = is_from_account || record.valid_until().is_some();
+            if !is_lasting && web.people[id].choices.about(record.purpose()).any(replaces) {
+                continue;
+            }
             let named = web.find(Token { bytes: author, ..key.token() });
             let named = named.filter(|named| web.people.linked(id).any(|other| other == *named));
             let author = match named {

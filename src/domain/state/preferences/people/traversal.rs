@@ -176,7 +176,7 @@ impl Search<'_> {
                     }
                     _ => continue,
                 };
-                self.web.people.identifiers[id].choices[index].author = author;
+                self.web.people.identifiers[id].choices.set_author(index, author);
             }
         }
     }

@@ -23,7 +23,7 @@ pub struct Web {
     pub edges: Vec<Edge>,
     /// The namespace's notices, which no rule reads.
     pub notices: Vec<Notice>,
-    /// Whether the search stopped at its limit, so that an opt-out may be missing.
+    /// Whether the search stopped early, so that an opt-out may be missing.
     pub is_truncated: bool,
 }
 

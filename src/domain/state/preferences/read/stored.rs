@@ -7,7 +7,7 @@ use super::decide::Evaluation;
 use crate::decision::{Check, ChoiceKind, Denial, Finding, Id, Kind, Origin};
 use crate::registry::PurposeId;
 use crate::state::preferences::{Depth, Search, Web};
-use crate::{Decision, DecisionQuery, Reason, State, Verdict};
+use crate::{Decision, DecisionQuery, Reason, State, SubjectToken, Verdict};
 
 impl Web {
     /// Returns whether every possible set of links leads to the `finding` of a web of notices.
@@ -16,7 +16,7 @@ impl Web {
     /// larger check only if it does so for one of them, but the others can outrank it.
     pub fn is_certain(&self, check: Check<'_>, purpose: PurposeId, finding: Finding<'_>) -> bool {
         let people = &self.people;
-        if self.notices.iter().any(|one| one.record.is_lifted()) {
+        if self.is_truncated || self.notices.iter().any(|one| one.record.is_lifted()) {
             return false;
         }
         if self.named.len() == 1 {
@@ -72,6 +72,16 @@ impl Evaluation<'_> {
         // After a change of settings, notices are missing until a scan has written them.
         if !state.family_backfill().is_done() {
             return None;
+        }
+                let mut tokens = query.tokens.iter().flat_map(SubjectToken::parts);
+        if self.purpose.regions.is_empty()
+            && tokens.all(|token| state.records.of_token(token).next().is_none())
+        {
+            return Some(if self.purpose.default_deny {
+                self.verdict(Decision::Deny, Reason::DefaultDeny, None)
+            } else {
+                self.verdict(Decision::Allow, Reason::DefaultAllow, None)
+            });
         }
         let web = Search::new(state, namespace, Depth::Notices).run([(namespace, query.tokens)]);
         let check = web.check(state, &web.named, self.at);

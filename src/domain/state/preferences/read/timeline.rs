@@ -50,7 +50,7 @@ impl<'a> Timeline<'a> {
         }
         // Erasures, later GPC purposes and the opt-ins of accounts have no event of their own.
         for (id, identifier) in web.people.identifiers.iter().enumerate() {
-            for choice in &identifier.choices {
+            for choice in identifier.choices.iter() {
                 let is_entry = state.namespaces.list_info(choice.key.namespace()).is_some();
                 if is_entry || matches!(choice.kind, ChoiceKind::Bounce | ChoiceKind::Unconfirmed) {
                     continue;
@@ -133,7 +133,7 @@ impl<'a> Timeline<'a> {
         let mut denying = Vec::new();
         // The last round has no opt-ins, and finds every opt-out that could have been in effect.
         for at in dates.into_iter().map(Some).chain([None]) {
-            people.identifiers.iter_mut().for_each(|one| one.choices.clear());
+            people.identifiers.iter_mut().for_each(|one| one.choices.retain(|_| false));
             for (id, choice, dated) in &self.statements {
                 let was_real = choice.kind != ChoiceKind::OptIn && dated.until != Some(Millis(0));
                 if at.map_or(was_real, |at| dated.applies_at(at)) {

@@ -2,7 +2,7 @@
 
 use super::super::steps::{Id, Outcome, SPACES, Space, Type};
 use super::lists::Imports;
-use super::{Model, Request, Token};
+use super::{Model, Request, Statement, Token};
 use crate::Mark;
 
 #[derive(Clone)]
@@ -115,9 +115,13 @@ impl Model {
         if !has_link || together && !hubs.any(joins_all) {
             return Err("LINK_INVALID");
         }
-        self.delete_links(|space, ends| {
+                let is_cut = |space, ends: [Token; 2]| {
             is_affected(space, ends) && !(together && ends.iter().all(|end| named.contains(end)))
-        });
+        };
+        self.delete_links(is_cut);
+        for Statement { space, holder, authors, .. } in &mut self.statements {
+            authors.retain(|one| !is_cut(*space, [*holder, *one].map(|end| before.resolve(end))));
+        }
         if together {
             self.link(&before.without_placeholders(request), None);
             let people = named.iter().flat_map(|token| view.person(*token));

@@ -77,14 +77,16 @@ struct Statement {
     until: Option<u64>,
     /// The accounts and addresses that the request named besides the holder, without placeholders.
     named: Vec<Token>,
+        /// Those of `named` that no unlink has separated from the holder since.
+    authors: Vec<Token>,
     is_anonymous: bool,
 }
 
 impl Statement {
     /// Returns a statement that the cluster makes itself.
     fn new(space: Space, holder: Token, kind: Kind, purpose: Purpose, at: u64) -> Self {
-        let named = Vec::new();
-        Self { space, holder, kind, purpose, at, until: None, named, is_anonymous: false }
+                let (named, authors) = (Vec::new(), Vec::new());
+        Self { space, holder, kind, purpose, at, until: None, named, authors, is_anonymous: false }
     }
 
     /// Returns whether this opt-in is newer than another statement, and at least as specific.

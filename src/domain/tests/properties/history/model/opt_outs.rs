@@ -201,15 +201,18 @@ impl<'a> Evaluation<'a> {
         self.names_one_of(opt_in, recipient, &self.people)
             || opt_in.is_anonymous
                 && !view.is_crowd(recipient)
-                && !view.is_marked_shared(recipient)
+                                && !view.is_marked_shared(recipient)
+                && !view.is_placeholder(recipient)
+
                 && view.users(recipient).iter().all(is_in_check)
     }
 
-    /// Returns whether an opt-in named one of the `people` who is still linked to its holder.
+        /// Returns whether an opt-in named one of the `people` who is still linked to its holder. An
+    /// address or account records no authors, even if it is a crowd or shared.
     fn names_one_of(&self, opt_in: &Statement, holder: Token, people: &[Token]) -> bool {
         let view = self.view;
         self.is_lenient
-            || opt_in.named.iter().map(|token| view.resolve(*token)).any(|token| {
+                        || !holder.id.kind().is_personal() && opt_in.authors.iter().map(|token| view.resolve(*token)).any(|token| {
                 people.contains(&token) && view.neighbors(holder).any(|other| other == token)
             })
     }

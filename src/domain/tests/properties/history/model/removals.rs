@@ -158,24 +158,15 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
 }
 
 impl View<'_> {
-    /// Returns the personal identifiers of the named people, and the numbers and custom IDs that
-    /// nobody else uses. A named number or custom ID stands for its only user.
+    /// Returns what is linked to the named identifiers, through personal identifiers and through the
+    /// numbers and custom IDs that at most one person uses.
     fn erased_with(&self, named: &[Token]) -> Vec<Token> {
-        let is_erasable = |token: &Token| {
-            matches!(token.id.kind(), Type::Phone | Type::Custom) && !self.is_marked_shared(*token)
+        let is_erasable = |token: Token| {
+            self.is_personal(token)
+                || matches!(token.id.kind(), Type::Phone | Type::Custom)
+                    && !self.is_marked_shared(token)
+                    && self.users(token).len() < 2
         };
-        let mut people: Vec<_> = named.iter().flat_map(|token| self.person(*token)).collect();
-        if people.is_empty() {
-            for token in named.iter().filter(|token| is_erasable(token)) {
-                if let [user] = &self.users(*token)[..] {
-                    people.extend(user);
-                }
-            }
-        }
-        let mut attached = self.attached(&people);
-        attached.retain(|token| {
-            is_erasable(token) && self.users(*token).iter().all(|user| people.contains(&user[0]))
-        });
-        [people, attached].concat()
+        named.iter().flat_map(|token| self.connected(*token, is_erasable)).collect()
     }
 }

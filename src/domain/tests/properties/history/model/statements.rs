@@ -20,7 +20,8 @@ impl Model {
             let mut named = real.clone();
             named.retain(|other| *other != holder && other.id.kind().is_personal());
             let is_anonymous = named.is_empty();
-            Statement {
+                        Statement {
+                authors: named.clone(),
                 named,
                 is_anonymous,
                 ..Statement::new(request.space, holder, kind, purpose, at)
@@ -104,7 +105,7 @@ impl Model {
                 let own = Token { space: request.space, ..holder };
                 let holder = if self.resolve(own) == holder { own } else { holder };
                 let opt_in = Statement::new(request.space, holder, Kind::AccountOptIn, purpose, at);
-                opt_ins.push(Statement { named: vec![account], ..opt_in });
+                opt_ins.push(Statement { named: vec![account], authors: vec![account], ..opt_in });
             }
         }
         for opt_in in opt_ins {
@@ -139,7 +140,9 @@ impl Model {
             if one.kind != Kind::AccountOptIn {
                 return true;
             }
-            let account = self.resolve(one.named[0]);
+                        let Some(account) = one.authors.first().map(|token| self.resolve(*token)) else {
+                return false;
+            };
             let view = self.view(one.space, &[]);
             let mut links = view.links(self.resolve(one.holder));
             links.any(|(other, link)| other == account && link.imports.is_none())
