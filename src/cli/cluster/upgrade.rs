@@ -14,8 +14,8 @@ use tonic::Code;
 
 /// The changes that users notice, by the feature level that introduces them.
 const CHANGES: [(u32, &str); 8] = [
-    (20, "a subscriber who shares a phone number with someone who opted out is allowed"),
-    (20, "an opt-in by account revokes an unsubscribe by address, also for a later address"),
+    (20, "a shared phone number joins no further people; those it has joined stay one person"),
+    (20, "a new opt-in by account revokes an unsubscribe by address, also for a later address"),
     (20, "of two subscribed addresses with only a number in common, an unsubscribe denies one"),
     (20, "a new subscription of an old address can also allow its former owner's new address"),
     (20, "after an opt-out by account, an opt-in by address alone does not allow a later address"),

@@ -5,7 +5,7 @@
 //!   each purpose received its current definition.
 //! - Level 16: the identifier types that have been written.
 //!
-//! It also scans the journal whenever a family gains a purpose, for the opt-outs that now spread.
+//! It also scans the journal after a change that can affect many decisions, to rewrite the notices.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub async fn run(core: Arc<Core>) {
             } else if !types.is_done() {
                 ("identifier types", types, backfill_types(&core, types).await)
             } else if !family.is_done() {
-                ("family opt-outs", family, backfill_family(&core, family).await)
+                ("notices", family, backfill_family(&core, family).await)
             } else {
                 break;
             };
@@ -104,7 +104,7 @@ fn read_types(journal: &Journal, scan: JournalScan) -> Result<BackfillTypes, Str
     Ok(BackfillTypes { after, to, found })
 }
 
-/// Like [`backfill_types`], for the opt-outs that apply in a family.
+/// Like [`backfill_types`], for the identifiers whose notices may be out of date.
 async fn backfill_family(core: &Core, scan: JournalScan) -> Result<Revision, String> {
     let JournalScan { scanned_to: after, scan_until: spread_until } = scan;
     let journal = core.journal();

@@ -61,7 +61,6 @@ impl<'a> Question<'a> {
         let Self { check, purpose, source } = self;
         self.covering(id, source).filter(move |choice| {
             self.counts_here(choice)
-
                 && match choice.kind {
                     ChoiceKind::Erasure => true,
                     ChoiceKind::Bounce => {
@@ -95,7 +94,7 @@ impl<'a> Question<'a> {
                 }
             };
             for opt_out in self.opt_outs(holder).filter(|one| one.author == Author::Anonymous) {
-                                if !self.revoking(holder, opt_out).any(is_own) {
+                if !self.revoking(holder, opt_out).any(is_own) {
                     visit((holder, opt_out));
                 }
             }
@@ -184,12 +183,12 @@ impl<'a> Question<'a> {
     fn recipients_take_back(self, denied: Id, denial: &Choice) -> bool {
         let check = self.check;
         check.recipients(self.purpose).all(|recipient| {
-                        self.revoking(recipient, denial).any(|one| check.speaks_for(recipient, one, denied))
+            self.revoking(recipient, denial).any(|one| check.speaks_for(recipient, one, denied))
         })
     }
 
     fn opt_outs(self, holder: Id) -> impl Iterator<Item = &'a Choice> {
-                let all = self.covering(holder, self.source);
+        let all = self.covering(holder, self.source);
         all.filter(move |one| one.kind == ChoiceKind::OptOut && self.counts_here(one))
     }
 
@@ -218,7 +217,6 @@ impl<'a> Question<'a> {
                 && self.revokes(one, denial)
         })
     }
-
 
     /// Returns whether an opt-in is valid, newer than a denial, and at least as specific.
     fn revokes(self, opt_in: &Choice, denial: &Choice) -> bool {

@@ -119,7 +119,7 @@ impl<'a> Check<'a> {
     /// Like [`Self::denials`], but ignores the purpose's descendants.
     pub fn direct_denials(self, purpose: PurposeId) -> Vec<Denial<'a>> {
         let mut denials = Vec::new();
-                for &source in [purpose].iter().chain(self.registry.also_denied_by(purpose)) {
+        for &source in [purpose].iter().chain(self.registry.also_denied_by(purpose)) {
             let may_deny = |one: &Choice| {
                 self.registry.covers(one.purpose(), source)
                     && !(one.kind == ChoiceKind::OptIn && self.is_valid(one, source))
@@ -244,7 +244,7 @@ impl<'a> Check<'a> {
     }
 
     /// An account has the opt-ins that named it, so a recipient's can only add somebody else's.
-        fn is_for_other_account(self, recipient: Id, opt_in: &Choice, id: Id) -> bool {
+    fn is_for_other_account(self, recipient: Id, opt_in: &Choice, id: Id) -> bool {
         let is_account = |id: Id| self.people[id].kind == Kind::Account;
         is_account(id)
             && (is_account(recipient) || opt_in.is_from_account() || opt_in.record.named_account())

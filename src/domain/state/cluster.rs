@@ -120,7 +120,7 @@ impl Apply<'_> {
     /// level. Level 20 needs a conversion, of which each command applies one batch.
     pub fn raise_feature_level(&mut self, raise: RaiseFeatureLevel) -> Reply {
         let before = self.state.feature_level();
-        let converts = (before + 1..=raise.level).contains(&Feature::LatestWish.level());
+        let converts = self.state.converts_for(raise.level);
         if converts && before < MIN_SERVED_LEVEL {
             self.raise_feature_level(RaiseFeatureLevel { level: MIN_SERVED_LEVEL })?;
             return self.raise_feature_level(raise);

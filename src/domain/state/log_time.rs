@@ -77,6 +77,8 @@ impl State {
         self.mistakes = Arc::default();
         Arc::make_mut(&mut self.monitor).reset_time(now);
         Arc::make_mut(&mut self.registry).reset_time(now);
+        // The new dates can change which choice is the latest.
+        self.restart_notice_scan();
     }
 }
 

@@ -131,6 +131,9 @@ impl State {
         self.cancel_changes(at);
         self.make_imports_permanent();
         self.records.clear_contributions();
+        // A restore to a point in time drops some notices, and ends consents.
+        self.restart_notice_scan();
+
         // The original cluster may have accepted opt-outs that are missing from the backup. Treat
         // every existing opt-out as if the person had repeated it at the time of the restore. An
         // opt-in request created before the restore then cannot revoke any of these opt-outs.

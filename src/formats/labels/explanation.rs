@@ -281,7 +281,8 @@ fn origin(statement: &Statement) -> Vec<String> {
         statement.inferred.then_some(
             "It counts because both use the same phone number or other identifier, and this person \
              has not consented. If they are different people, mark that identifier with `refrain \
-             identifiers mark shared`.",
+             identifiers mark shared`. If it is one person's account with more than four addresses, \
+             use `mark personal` instead.",
         ),
         (statement.several_accounts && !statement.inferred).then_some(
             "The links join several accounts, so it may come from another person who shares an \

@@ -293,8 +293,18 @@ async fn cluster_upgrade_proposes_a_missing_deciding_type_once() {
     let node = ada_and_grace().await;
     run_text(&node, "purpose remove marketing.sms").await;
     run_text(&node, "purpose put marketing.sms --default-deny").await;
-    assert_contains(&run_text(&node, "cluster upgrade --dry-run").await, &["would propose"]);
+    assert_contains(&run_text(&node, "cluster upgrade --dry-run").await, &["would set or propose"]);
     assert_contains(&run_text(&node, "cluster upgrade").await, &["refrain changes approve"]);
     assert_contains(&run_text(&node, "cluster upgrade").await, &["awaits approval"]);
     assert_eq!(run_json(&node, "changes list").await["changes"].as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn cluster_upgrade_sets_a_missing_deciding_type_without_principals() {
+    let node = Node::start().await;
+    run_text(&node, "purpose remove marketing.sms").await;
+    run_text(&node, "purpose put marketing.sms --default-deny").await;
+    let upgraded = run_json(&node, "cluster upgrade").await;
+    assert_eq!(upgraded["settings"], json!(["set the deciding type `phone` for marketing.sms"]));
+    assert_eq!(run_json(&node, "cluster upgrade").await["settings"], json!([]));
 }

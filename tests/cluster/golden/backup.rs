@@ -14,7 +14,7 @@ async fn restore(fixture: &Fixture, has_keys: bool) -> Node {
     let restore = "restore backup --key backup.key --token-key-file token.key --data restored";
     expect(&fixture.run("", restore), 0);
     let node = fixture.start("restored").await;
-        // A restore raises the level, from which a bounce has a reason of its own.
+    // A restore raises the level, from which a bounce has a reason of its own.
     let changed = fixture.changed_checks(&node.client).await;
     let is_bounce = |line: &String| line.ends_with("deny opted_out -> deny bounced");
     assert!(changed.iter().all(is_bounce), "{changed:#?}");

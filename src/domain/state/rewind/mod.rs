@@ -11,9 +11,10 @@ mod subjects;
 use std::collections::BTreeSet;
 use std::mem;
 
-use super::State;
+use super::{State, apply::Apply};
 use crate::{
     event::{Detail, Event, EventKind},
+    feature::Feature,
     ids::{EventId, Millis, Revision},
     names::Namespace,
     rejection::Rejection,
@@ -82,6 +83,14 @@ impl Rewind {
             } else if event.kind == EventKind::TimeReset {
                 self.append(event)?;
             } else if let Some(detail) = self.restored.restrictive_part(&event)? {
+                if matches!(detail, Detail::FeatureLevel(new) if self.restored.converts_for(new)) {
+                    // The restored state has copies that the original had lost by then.
+                    self.derive(&event, |apply| {
+                        while !apply.convert_copies()? {}
+                        Ok(())
+                    })?;
+                }
+
                 self.append(Event { detail, ..event })?;
             }
         }
@@ -107,8 +116,25 @@ impl Rewind {
                 |subject: &SubjectToken| event.subjects().any(|own| own.token == subject.token);
             self.changed.retain(|(name, subject)| name != namespace || !is_erased(subject));
         }
-        self.append(event)?;
+        let id = self.restored.namespaces.id(namespace)?;
+        let is_current = self.restored.supports(Feature::LatestWish);
+        let before = is_current.then(|| self.restored.clone_for_reads());
+        self.append(event.clone())?;
+        if let Some(before) = before {
+            let starts = before.with_neighbors(vec![(id, event.subjects().cloned().collect())]);
+            self.derive(&event, |apply| apply.keep(&before, &starts))?;
+        }
         Ok(mem::take(&mut self.events))
+    }
+
+    /// Runs a step that records further events because of `event`.
+    fn derive(
+        &mut self,
+        event: &Event,
+        step: impl Fn(&mut Apply<'_>) -> Result<(), Rejection>,
+    ) -> Result<(), Rejection> {
+        let origin = (event.id.derive(self.restored.revision), event.received_at);
+        self.for_each_person(&[Vec::new()], origin, |apply, _| step(apply))
     }
 
     /// Finishes the restore. Returns the restored state and any events that have not been returned

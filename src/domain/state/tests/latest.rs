@@ -130,6 +130,89 @@ fn upgrade_turns_orphaned_copy_into_statement() {
 }
 
 #[test]
+fn restore_to_before_the_upgrade_converts_orphaned_copy() {
+    let mut family = Family::at_level(16);
+    assert!(family.link("solo", "ada@ work@"));
+    family.out("solo", "ada@");
+    family.opt_in("solo", "ada@", 0);
+    family.raise_to(19);
+    let until = family.0.events.len();
+    family.upgrade();
+    let (mut state, _) = rewound(&family.0, until).unwrap();
+    state.restart_notice_scan();
+    let verdict = decide(&state, "solo", &family.tokens("solo", "work@"), EMAIL);
+    assert_eq!(verdict.unwrap().reason, Reason::OptedOut);
+}
+
+#[test]
+fn restore_that_forgets_later_events_keeps_opt_out_of_erased_identifier() {
+    let mut cluster = StateHarness::new();
+    cluster.opt_out(&[1, 2], &["analytics"]).unwrap();
+    cluster.opt_out(&[1], &["sale"]).unwrap();
+    let (mut rewind, until) = (Rewind::new(cluster.state.clone(), true), cluster.events.len());
+    cluster.erase(&[1]).unwrap();
+    for event in &cluster.events[until..] {
+        rewind.replay(event.clone()).unwrap();
+    }
+    let (now, id) = (Millis(cluster.now), EventId::new(Millis(cluster.now), [4; 10]));
+    cluster.state = rewind.finish(id).unwrap().0;
+    cluster.state.restore_as(restored_payload(), id, now).unwrap();
+    assert!(!cluster.state.family_backfill().is_done());
+    assert_eq!(cluster.reason(&[2], "sale"), Reason::OptedOut);
+}
+
+#[test]
+fn undo_removes_entry_of_padded_id() {
+    let mut family = Family::new();
+    let import = family.import("solo", "0042", EMAIL);
+    assert_eq!(["0042", "042"].map(|who| family.denied(who)), ["solo", "solo"]);
+    assert!(family.link("solo", "042 bob@"));
+    assert_eq!(family.denied("bob@"), "");
+    family.undo(import);
+    assert_eq!(["0042", "042"].map(|who| family.denied(who)), ["", ""]);
+}
+
+#[test]
+fn new_deciding_type_makes_an_accounts_opt_in_a_consent() {
+    let mut family = Family::new();
+    assert!(family.link("solo", "ada ada@"));
+    family.set(OptIn, "solo", "ada", "profiling");
+    assert_eq!(family.reason("solo", "ada@", "profiling"), Reason::DefaultDeny);
+    let deciding_type = Some(IdentifierType::EMAIL);
+    let put = Purpose { deciding_type, default_deny: true, ..purpose("profiling") };
+    family.approve(ProposedChange::Purpose(put));
+    family.scan();
+    assert_eq!(family.reason("solo", "ada@", "profiling"), Reason::OptedIn);
+}
+
+#[test]
+fn upgrade_does_not_let_one_user_of_a_number_revoke_a_stop_for_another() {
+    let mut family = Family::at_level(19);
+    for who in [ADA, BOB] {
+        family.set(OptIn, "solo", who, "marketing");
+    }
+    family.set(OptOut, "solo", NUMBER, SMS);
+    family.set(OptIn, "solo", "ada +12025550101", SMS);
+    family.upgrade();
+    let allowed =
+        ["ada +12025550101", "bob +12025550101"].map(|who| family.allows("solo", who, SMS));
+    assert_eq!(allowed, [true, false]);
+}
+
+#[test]
+fn export_of_a_brand_shows_an_opt_out_inferred_from_a_siblings_links() {
+    let mut family = Family::new();
+    assert!(family.link("a", ADA) && family.link("a", BOB));
+    family.set(OptOut, "a", "ada", "sale");
+    let (state, sale) = (&family.0.state, names(&["sale"]));
+    let rows: Vec<_> = state.active_records().filter(|row| row.namespace == ns("b")).collect();
+    assert!(rows.len() >= 5, "{rows:?}");
+    for row in &rows {
+        assert_eq!(state.effect_of(row, &sale, Millis(family.0.now)).unwrap().denies, sale);
+    }
+}
+
+#[test]
 fn undo_after_upgrade_splits_list_ring_into_remaining_rows() {
     let mut family = Family::at_level(19);
     family.import("solo", "ada ada@", EMAIL);

@@ -131,6 +131,20 @@ fn reset_revives_no_override_or_proposal() {
 }
 
 #[test]
+fn opt_out_that_a_reset_revives_reaches_linked_identifiers() {
+    let mut cluster = StateHarness::new();
+    cluster.opt_out(&[1, 2], &["analytics"]).unwrap();
+    cluster.now += YEAR;
+    cluster.opt_out(&[1], &["sale"]).unwrap();
+    cluster.now += 1;
+    cluster.opt_in(&[1], &["sale"]).unwrap();
+    assert!(!denies(&cluster, 2));
+    cluster.now = START + 1_000;
+    reset(&mut cluster);
+    assert!(denies(&cluster, 1) && denies(&cluster, 2));
+}
+
+#[test]
 fn reset_requires_the_callers_clock_to_agree() {
     let mut cluster = after_jump(FEATURE_LEVEL, YEAR);
     let reset = ResetTime { caller_time: Millis(START + YEAR), last_correct: Millis(START) };

@@ -1,10 +1,11 @@
 //! Preserves the opt-outs of devices whose events are removed with an erased person's.
 
+use crate::state::preferences::Cause;
 use crate::state::preferences::people::derived::Derived;
 use crate::state::preferences::people::derived::Source;
 use crate::state::preferences::store::record::Key;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
-use crate::{Derivation, Millis, Namespace, Reply, RestateOptOuts, Token};
+use crate::{Derivation, Feature, Millis, Namespace, Reply, RestateOptOuts, Token};
 
 impl State {
     /// Returns whether [`RestateOptOuts`] would record an event for a token.
@@ -39,6 +40,11 @@ impl Apply<'_> {
                 changes.set_always(id, device, &source);
             }
             self.record_derived(changes, Some(Derivation::Restated), None)?;
+            if self.state.supports(Feature::LatestWish) {
+                // A running scan will not find the events that are about to be removed.
+                let cause = Cause { event: self.command.event_id, service: None };
+                self.announce(&vec![(id, vec![device.clone()])], cause)?;
+            }
         }
         self.update_decisions(first);
         Ok(self.done())

@@ -241,6 +241,10 @@ impl Apply<'_> {
                     web.find(other.to.token).into_iter().flat_map(|id| web.tokens(state, id)),
                 );
             }
+            // A padded ID is nobody's token for certain.
+            if row.iter().all(|one| one.token != subject.token) {
+                row.push(subject.without_parent());
+            }
             return self.remove_around(vec![(list.owner, row.clone())], Some(undone_by), |apply| {
                 for subject in &row {
                     apply.remove_undone_entries(undo, subject, StatementKind::OptOut)?;

@@ -64,7 +64,7 @@ impl State {
             one.key == Key::new(web.namespace, token)
                 || one.origin == Origin::Parent
                     && lost.origin != Origin::Here
-                    && one.record.is_kept()
+                    && self.namespaces.list_info(one.key.namespace()).is_none()
                     && web.find(one.key.token()) == web.named.first().copied()
         };
         opt_outs(web.check(self, &web.named, self.log_time), purpose).into_iter().any(|one| {

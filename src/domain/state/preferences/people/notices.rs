@@ -1,20 +1,23 @@
 //! Reports the decisions that have changed for tokens without an event of their own.
 //!
 //! A *notice* is the stored result of such an event. Together with its own statements, a token's
-//! notices give watchers and gates the answer of a check, without any link. No rule reads them.
+//! notices give the answer of a check without any link. Watchers, gates and nodes rely on that, so
+//! whatever changes a decision must call [`Apply::announce`] or [`State::restart_notice_scan`].
 
+use std::collections::BTreeSet;
 use std::slice::from_ref;
 
 use super::derived::{Derived, Source};
 use super::search::Depth;
 use super::web::{Notice, Starts, Web};
-use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Kind, Origin, People};
+use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Origin, People};
 use crate::registry::PurposeId;
 use crate::state::preferences::store::record::StatementKind;
 use crate::state::preferences::{Key, Statement};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
     Derivation, EventId, IdentifierType, Millis, Rejection, ServiceName, SubjectToken, Token,
+    TokenRole,
 };
 
 /// The origin of the changes that notices report.
@@ -42,6 +45,10 @@ impl State {
         starts: &Starts,
         mut visit: impl FnMut(&Web, Id),
     ) {
+        // Only stored links tell which tokens belong together.
+        let single =
+            starts.iter().flat_map(|(id, all)| all.iter().map(|one| (*id, vec![alone(one)])));
+        let starts: &Starts = &single.collect();
         let mut web = self.web_around(id, starts, Depth::Write);
         let numbers = web.spellings.iter().flat_map(|digits| {
             self.records.numbers(digits.subject.token).map(move |number| {
@@ -54,11 +61,13 @@ impl State {
             web = self.web_around(id, &[&starts[..], &numbers].concat(), Depth::Write);
         }
         let open = web.edges.iter().filter(|edge| web.find(edge.to.token).is_none());
-        let open: Vec<Id> = open.map(|edge| edge.from).collect();
-        let is_closed =
-            !web.is_truncated && open.iter().all(|id| web.people[*id].kind == Kind::Device);
+        let open: BTreeSet<Id> = open.map(|edge| edge.from).collect();
         for one in 0..web.people.identifiers.len() {
-            if is_closed && !open.contains(&one) {
+            let leads_on = |other: &Id| web.people[*other].reaches_users() && open.contains(other);
+            let is_complete =
+                !open.contains(&one) && !web.people.attached(one).iter().any(leads_on);
+            // Another search would stop at the limit too.
+            if is_complete || web.is_truncated {
                 visit(&web, one);
             } else {
                 let own = self.web_around(id, &web.start(one), Depth::Stored);
@@ -119,6 +128,18 @@ impl State {
     }
 }
 
+/// Returns a token as the start of a search, in which it stands for its own identifier.
+fn alone(token: &SubjectToken) -> SubjectToken {
+    let mut one = token.clone();
+    if one.identifier_type == IdentifierType::PADDED {
+        one.identifier_type = IdentifierType::NONE;
+    }
+    if one.role.only_denies() {
+        one.role = TokenRole::Alternate;
+    }
+    one
+}
+
 fn view_key(web: &Web, token: &SubjectToken) -> Key {
     Key::new(web.namespace, token.token)
 }
@@ -150,10 +171,11 @@ impl<'a> View<'a> {
                 && one.origin == Origin::Here
                 && state.records.get(&one.key).iter().any(|record| *record == one.record)
         };
-                let stored = web.people[id].choices.iter().filter(is_stored).copied();
+        let stored = web.people[id].choices.iter().filter(is_stored).copied();
 
         let notices = web.notices.iter().filter(|one| one.key.token() == token);
-                let reported = notices.clone().filter(|one| !one.record.is_lifted()).map(Notice::as_opt_out);
+        let reported =
+            notices.clone().filter(|one| !one.record.is_lifted()).map(Notice::as_opt_out);
         stored.chain(reported).for_each(|choice| own.choices.push(choice));
         let mut people = People { identifiers: vec![own], ..People::default() };
         people.find_persons();

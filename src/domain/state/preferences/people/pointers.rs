@@ -78,9 +78,8 @@ impl State {
                         .child_tokens(id, token)
                         .any(|own| self.pointer(id, own, PointerKind::ParentToken) == Some(token))
             };
-                        self.records.linked_in(token).any(is_parent)
+            self.records.linked_in(token).any(is_parent)
                 || self.records.ties_of(token).iter().any(|(key, _)| is_parent(key.namespace()))
-
                 || self.records.of_token(token).any(|(id, _)| is_parent(id) || starts_chain(id))
         };
         self.pointer(child, token, PointerKind::ParentToken)

@@ -136,7 +136,7 @@ impl<'s> Search<'s> {
         if known.is_none() {
             self.classify(id, first, first_edge);
         }
-        
+
         id
     }
 
@@ -227,6 +227,10 @@ impl<'s> Search<'s> {
                     Record::Mark(mark)
                         if origin != Origin::Relative && trust > Trust::Ambiguous =>
                     {
+                        // The notices under the parent's token do not reflect an unshared mark.
+                        self.web.is_truncated |= self.depth == Depth::Notices
+                            && owner != self.root
+                            && self.state.pointer(owner, token, PointerKind::ParentToken).is_none();
                         self.mark = [self.mark, Some(mark.mark())]
                             .into_iter()
                             .flatten()
@@ -300,7 +304,7 @@ impl<'s> Search<'s> {
     fn add_notice(&mut self, id: Id, (key, origin): (Key, Origin), one: &Statement, trust: Trust) {
         // A gate must also know what an account has lifted in the parent.
         let counts = origin == Origin::Here || self.depth == Depth::Notices && one.is_lifted();
-                if counts && trust == Trust::Ambiguous {
+        if counts && trust == Trust::Ambiguous {
             // Only the links tell whether it reports this token's own opt-out in a relative.
             self.web.is_truncated |= self.depth == Depth::Notices;
         } else if counts {
@@ -395,7 +399,7 @@ impl<'s> Search<'s> {
         for (id, key, origin, Consent { author, is_from_account, record }) in
             self.consents.drain(..)
         {
-                        // An opt-out replaces its holder's opt-ins, unless they expire.
+            // An opt-out replaces its holder's opt-ins, unless they expire.
             let replaces = |one: &Choice| {
                 (one.kind, one.key) == (ChoiceKind::OptOut, key)
                     && !(one.record.is_signal() || one.record.is_kept())
@@ -410,7 +414,14 @@ impl<'s> Search<'s> {
             let named = named.filter(|named| web.people.linked(id).any(|other| other == *named));
             let author = match named {
                 _ if author == Consent::NOBODY => Author::Anonymous,
-                Some(account) if is_from_account => Author::Account(account),
+                Some(account) if is_from_account => {
+                    let mut requested = web.edges_of(id).filter(|edge| !edge.is_imported);
+                    if !requested.any(|edge| web.find(edge.to.token) == named) {
+                        continue;
+                    }
+                    Author::Account(account)
+                }
+
                 Some(named) => Author::Named(named),
                 None => continue,
             };
@@ -418,6 +429,10 @@ impl<'s> Search<'s> {
             let choice = Choice { kind, at, origin, author, record, key };
             web.people.identifiers[id].choices.push(choice);
         }
+    }
+
+    pub(super) fn has_consent_from_account(&self, id: Id) -> bool {
+        self.consents.iter().any(|(holder, .., one)| *holder == id && one.is_from_account)
     }
 
     pub(super) fn has_stored_author(&self, id: Id, record: &Statement) -> bool {

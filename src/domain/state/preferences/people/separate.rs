@@ -92,9 +92,7 @@ impl Apply<'_> {
             let rings = Graph::unshared(state, *home, &[], &named.collect::<Vec<_>>()).rings;
             rows.extend(rings.iter().filter_map(|ring| state.link_rows(&ring.identifiers)));
         }
-                // The tokens of a removal are not grouped by identifier.
-        let single = |(id, all): (_, Vec<_>)| all.into_iter().map(move |one| (id, vec![one]));
-        let starts = state.with_neighbors(starts.into_iter().flat_map(single).collect());
+        let starts = state.with_neighbors(starts);
         let first = self.events.len();
         let removed = remove(self)?;
         for rows in &mut rows {

@@ -81,12 +81,20 @@ impl Search<'_> {
 
     /// Gives a spelling its stored type, because a caller can send a token with any type.
     fn adopt_type(&mut self, index: usize, stored: &SubjectToken) -> (Id, Trust) {
-        let spelling = &mut self.web.spellings[index];
-        if spelling.subject.identifier_type == IdentifierType::NONE {
-            spelling.subject.role = stored.role;
+        let spellings = &mut self.web.spellings;
+        let Spelling { identifier, trust, ref subject, .. } = spellings[index];
+        let sent = subject.identifier_type.clone();
+        if sent == IdentifierType::NONE {
+            spellings[index].subject.role = stored.role;
+            spellings[index].subject.identifier_type.clone_from(&stored.identifier_type);
+        } else if sent != stored.identifier_type {
+            // The family's other tokens for the identifier have taken the sent type too.
+            let own = spellings.iter_mut().filter(|one| one.identifier == identifier);
+            for one in own.filter(|one| one.subject.identifier_type == sent) {
+                one.subject.identifier_type.clone_from(&stored.identifier_type);
+            }
         }
-        spelling.subject.identifier_type.clone_from(&stored.identifier_type);
-        (spelling.identifier, spelling.trust)
+        (identifier, trust)
     }
 
     /// Follows links through the named persons, and then from their attached identifiers to the
@@ -101,7 +109,15 @@ impl Search<'_> {
                 followed.resize(self.web.people.identifiers.len(), false);
                 let one = &self.web.people[id];
                 let leads_on = one.reaches_users() || self.web.named.contains(&id);
-                if !followed[id] && (one.is_personal() || round > 0 && id < known && leads_on) {
+                // An account's opt-in counts for a neighboring number only if their link is known.
+                let is_spoken_for = || {
+                    self.has_consent_from_account(id)
+                        && self.web.people.linked(id).any(|other| self.web.named.contains(&other))
+                };
+                if !followed[id]
+                    && (one.is_personal()
+                        || round > 0 && (id < known && leads_on || is_spoken_for()))
+                {
                     followed[id] = true;
                     self.follow(id);
                 }
@@ -170,7 +186,8 @@ impl Search<'_> {
                             && choice.record.companions().is_some()
                             && web.people[id].kind != Kind::Device
                             && !self.has_stored_author(id, &choice.record)
-                            && let Some(member) = in_ring =>
+                            && let Some(member) = in_ring
+                            && !web.people[member].is_household =>
                     {
                         Author::Named(member)
                     }

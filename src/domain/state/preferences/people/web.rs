@@ -163,7 +163,12 @@ impl Web {
 
     /// Returns whether at most one person uses a number or a custom ID of a named person.
     pub fn is_exclusive(&self, id: Id) -> bool {
-        self.people[id].reaches_users() && self.people.users(id).len() < 2
+        // The search may have stopped before another user.
+        let mut to_users =
+            self.edges_of(id).filter(|edge| !matches!(edge.kind, Kind::Phone | Kind::Device));
+        self.people[id].reaches_users()
+            && self.people.users(id).len() < 2
+            && to_users.all(|edge| self.find(edge.to.token).is_some())
     }
 
     /// Returns the record to show for a denial. That of another identifier or namespace would reveal

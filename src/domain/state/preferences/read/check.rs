@@ -95,7 +95,11 @@ impl CheckPlan<'_> {
             && !evaluation.has_overrides
             && let Some(stored) = evaluation.stored_verdict()
         {
-            debug_assert_eq!(stored.reason, from_links().reason, "a notice is out of date");
+            debug_assert_eq!(
+                stored.reason,
+                from_links().reason,
+                "a notice is out of date: {query:?}"
+            );
             return stored;
         }
         from_links()

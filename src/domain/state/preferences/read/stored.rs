@@ -73,7 +73,7 @@ impl Evaluation<'_> {
         if !state.family_backfill().is_done() {
             return None;
         }
-                let mut tokens = query.tokens.iter().flat_map(SubjectToken::parts);
+        let mut tokens = query.tokens.iter().flat_map(SubjectToken::parts);
         if self.purpose.regions.is_empty()
             && tokens.all(|token| state.records.of_token(token).next().is_none())
         {

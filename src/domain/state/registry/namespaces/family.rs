@@ -1,16 +1,14 @@
-//! The purposes whose opt-outs apply in a whole family. See "An opt-out of sale reaches every
-//! brand" in `docs/design/decisions.md`.
+//! The purposes whose opt-outs apply in a whole family, and the scan that rewrites notices.
 
 use std::sync::Arc;
 
 use super::{NamespaceId, Namespaces, SettingsEffect};
-use crate::Namespace;
-use crate::state::preferences::Cause;
-use crate::state::preferences::Subject;
+use crate::decision::Kind;
+use crate::state::preferences::{Cause, Subject};
 use crate::state::{JournalScan, State, apply::Apply};
 use crate::{
-    BackfillLinks, Derivation, Event, EventKind, FamilyPurposes, Feature, NamespaceSettings,
-    Parent, Rejection, Reply, registry::PurposeId,
+    BackfillLinks, Derivation, Event, EventKind, FamilyPurposes, Feature, Namespace,
+    NamespaceSettings, Parent, Rejection, Reply, SubjectToken, registry::PurposeId,
 };
 
 impl Namespaces {
@@ -83,6 +81,7 @@ impl State {
     pub(crate) fn restart_notice_scan(&mut self) {
         if self.supports(Feature::LatestWish) && self.records.len() > 0 {
             self.family_backfill = JournalScan { scanned_to: 0, scan_until: self.revision };
+            Arc::make_mut(&mut self.namespaces).version += 1;
         }
     }
 
@@ -123,9 +122,15 @@ impl State {
         };
         if self.supports(Feature::LatestWish) {
             let kinds = [EventKind::OptOut, EventKind::Preferences, EventKind::Repeated];
+            // An opt-in needs a notice of its own only if an account has spoken for its owner.
+            let is_address = |one: &SubjectToken| {
+                matches!(Kind::of(&one.identifier_type), Kind::Email | Kind::Phone)
+            };
             return !event.tokens.is_empty()
                 && !event.is_bounce()
-                && (kinds.contains(&event.kind) || event.derivation == Some(Derivation::Lifted));
+                && (kinds.contains(&event.kind)
+                    || event.kind == EventKind::OptIn && !event.subjects().any(is_address)
+                    || event.derivation == Some(Derivation::Lifted));
         }
         let listed = self.family_purposes(id);
         let overlaps =

@@ -104,6 +104,9 @@ impl Script {
     pub fn upgrade(&mut self, level: u32) {
         self.level = level;
         self.raise_feature_level();
+        while self.state.is_converting() {
+            self.raise_feature_level();
+        }
         assert_eq!(self.state.feature_level(), level);
         self.attach_brands();
     }

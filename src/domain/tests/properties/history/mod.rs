@@ -133,13 +133,11 @@ fn seeds(full: u32) -> Range<u64> {
 
 /// Asserts a property of random histories. Reports the first failures without their needless steps.
 fn assert_all(seeds: Range<u64>, mut property: impl FnMut(&[Step]) -> Result<(), String>) {
-        let mut property = |history: &[Step]| {
+    let mut property = |history: &[Step]| {
         catch_unwind(AssertUnwindSafe(|| property(history))).unwrap_or_else(|_| Err("panic".into()))
     };
     let mut failures = 0;
-        for seed in seeds {
-        if std::env::var("ZZDUMP").is_ok_and(|s| !s.split(',').any(|s| seed.to_string().ends_with(s))) { continue; }
-
+    for seed in seeds {
         let mut history = history(seed);
         let Err(mut difference) = property(&history) else {
             continue;
@@ -152,9 +150,6 @@ fn assert_all(seeds: Range<u64>, mut property: impl FnMut(&[Step]) -> Result<(),
         }
         let steps: Vec<_> = history.iter().map(|step| format!("{step:?}")).collect();
         println!("history {seed}: {difference}, after:\n{}\n", steps.join("\n"));
-                if std::env::var_os("ZZDUMP").is_some() { let mut c = Cluster::at_level(20);
-        for s in &history { let n = c.harness.events.len(); let _ = c.apply(s); println!("{s:?}");
-      for e in &c.harness.events[n..] { println!("   {:?} {} {:?} {:?} {:?} {:?} {:?} fp={}", e.kind, e.namespace.as_ref().map_or("", |n| n.as_str()), e.derivation, e.signal, e.purposes.iter().map(|p| p.as_str()).collect::<Vec<_>>(), e.subjects().map(|t| format!("{:?}{}", IDS[t.token.bytes[0] as usize % IDS.len()], t.token.bytes[0] as usize / IDS.len())).collect::<Vec<_>>(), e.expressed_at.map(|t| (t.0 as i64 - steps::BEGIN as i64)/3600000), e.from_parent); } } }
         failures += 1;
         if failures == 20 {
             break;

@@ -6,9 +6,14 @@ use crate::state::preferences::people::derived::{Derived, Source};
 use crate::state::preferences::store::record::StatementKind;
 use crate::state::preferences::{Key, Statement, people::graph::Graph};
 use crate::state::{NamespaceId, State, apply::Apply};
-use crate::{Derivation, IdentifierType, Rejection, SubjectToken, limits};
+use crate::{Derivation, Feature, IdentifierType, Rejection, SubjectToken, limits};
 
 impl State {
+    /// Returns whether a raise to `level` needs the conversion.
+    pub fn converts_for(&self, level: u32) -> bool {
+        (self.feature_level() + 1..=level).contains(&Feature::LatestWish.level())
+    }
+
     /// Returns whether a raise to feature level 20 has begun, and needs further batches.
     #[cfg(test)]
     pub fn is_converting(&self) -> bool {

@@ -47,7 +47,7 @@ pub struct Consent {
 }
 
 impl Consent {
-    pub const NOBODY: [u8; 16] = [0; 16];
+    pub const NOBODY: [u8; 16] = [0xff; 16];
 }
 
 impl Tie {

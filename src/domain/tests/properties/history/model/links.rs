@@ -115,7 +115,7 @@ impl Model {
         if !has_link || together && !hubs.any(joins_all) {
             return Err("LINK_INVALID");
         }
-                let is_cut = |space, ends: [Token; 2]| {
+        let is_cut = |space, ends: [Token; 2]| {
             is_affected(space, ends) && !(together && ends.iter().all(|end| named.contains(end)))
         };
         self.delete_links(is_cut);

@@ -77,7 +77,7 @@ struct Statement {
     until: Option<u64>,
     /// The accounts and addresses that the request named besides the holder, without placeholders.
     named: Vec<Token>,
-        /// Those of `named` that no unlink has separated from the holder since.
+    /// Those of `named` that no unlink has separated from the holder since.
     authors: Vec<Token>,
     is_anonymous: bool,
 }
@@ -85,7 +85,7 @@ struct Statement {
 impl Statement {
     /// Returns a statement that the cluster makes itself.
     fn new(space: Space, holder: Token, kind: Kind, purpose: Purpose, at: u64) -> Self {
-                let (named, authors) = (Vec::new(), Vec::new());
+        let (named, authors) = (Vec::new(), Vec::new());
         Self { space, holder, kind, purpose, at, until: None, named, authors, is_anonymous: false }
     }
 

@@ -102,6 +102,7 @@ impl<'a> Evaluation<'a> {
     pub fn of_attached(&self, token: Token) -> Vec<&'a Statement> {
         let always_counts = self.people.is_empty()
             || matches!(token.id.kind(), Type::Device | Type::Custom)
+                && !self.view.is_placeholder(token)
             || self.addresses.contains(&token);
         self.held_by(token)
             .filter(|opt_out| always_counts || opt_out.is_anonymous)
@@ -201,20 +202,20 @@ impl<'a> Evaluation<'a> {
         self.names_one_of(opt_in, recipient, &self.people)
             || opt_in.is_anonymous
                 && !view.is_crowd(recipient)
-                                && !view.is_marked_shared(recipient)
+                && !view.is_marked_shared(recipient)
                 && !view.is_placeholder(recipient)
-
                 && view.users(recipient).iter().all(is_in_check)
     }
 
-        /// Returns whether an opt-in named one of the `people` who is still linked to its holder. An
+    /// Returns whether an opt-in named one of the `people` who is still linked to its holder. An
     /// address or account records no authors, even if it is a crowd or shared.
     fn names_one_of(&self, opt_in: &Statement, holder: Token, people: &[Token]) -> bool {
         let view = self.view;
         self.is_lenient
-                        || !holder.id.kind().is_personal() && opt_in.authors.iter().map(|token| view.resolve(*token)).any(|token| {
-                people.contains(&token) && view.neighbors(holder).any(|other| other == token)
-            })
+            || !holder.id.kind().is_personal()
+                && opt_in.authors.iter().map(|token| view.resolve(*token)).any(|token| {
+                    people.contains(&token) && view.neighbors(holder).any(|other| other == token)
+                })
     }
 
     /// "Parent and child namespaces": returns an identifier's opt-outs that count here.

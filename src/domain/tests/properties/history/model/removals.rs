@@ -62,7 +62,7 @@ impl Model {
                 .flat_map(|&one| [view.resolve(one), Token { space: before.root(space), ..one }])
                 .collect();
             if linked {
-                covered.extend(view.erased_with(&covered));
+                covered.extend(view.erased_with(&covered, (!related).then_some(request.space)));
             }
             for holder in before.holders(space) {
                 if covered.contains(&view.resolve(holder)) {
@@ -92,7 +92,7 @@ impl Model {
         let kept = choices
             .max_by_key(|one| one.at)
             .filter(|last| last.kind.opts_out())
-            .map(|last| Statement::new(space, holder, Kind::Kept, Purpose::All, last.at));
+            .map(|last| Statement { kind: Kind::Kept, ..last.clone() });
         self.delete(space, holder, |_| true);
         self.statements.extend(kept);
         self.entries
@@ -159,14 +159,27 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
 
 impl View<'_> {
     /// Returns what is linked to the named identifiers, through personal identifiers and through the
-    /// numbers and custom IDs that at most one person uses.
-    fn erased_with(&self, named: &[Token]) -> Vec<Token> {
-        let is_erasable = |token: Token| {
-            self.is_personal(token)
+    /// numbers and custom IDs that at most one person uses. `only` follows just one namespace's
+    /// links to custom IDs.
+    fn erased_with(&self, named: &[Token], only: Option<Space>) -> Vec<Token> {
+        let is_erasable = |token: &Token| {
+            self.is_personal(*token)
                 || matches!(token.id.kind(), Type::Phone | Type::Custom)
-                    && !self.is_marked_shared(token)
-                    && self.users(token).len() < 2
+                    && !self.is_marked_shared(*token)
+                    && self.users(*token).len() < 2
         };
-        named.iter().flat_map(|token| self.connected(*token, is_erasable)).collect()
+        let (mut found, mut open) = (Vec::new(), named.to_vec());
+        while let Some(token) = open.pop() {
+            if !found.contains(&token) && is_erasable(&token) {
+                found.push(token);
+                let links = self.links(token);
+                let followed = links.filter(|(_, link)| {
+                    only.is_none_or(|own| link.space() == own)
+                        || link.ends.iter().all(|end| end.id.kind() != Type::Custom)
+                });
+                open.extend(followed.map(|(other, _)| other));
+            }
+        }
+        found
     }
 }

@@ -20,7 +20,7 @@ impl Model {
             let mut named = real.clone();
             named.retain(|other| *other != holder && other.id.kind().is_personal());
             let is_anonymous = named.is_empty();
-                        Statement {
+            Statement {
                 authors: named.clone(),
                 named,
                 is_anonymous,
@@ -72,7 +72,7 @@ impl Model {
 
     /// In one request, the narrower choice wins.
     pub(super) fn opt_out_except(&mut self, request: Request, broad: Purpose, narrow: Purpose) {
-        self.opt_out(request, broad, self.now, None);
+        self.opt_out(Request { by_value: false, ..request }, broad, self.now, None);
         self.record_opt_in(request, narrow, self.now + 1, None);
     }
 
@@ -92,14 +92,14 @@ impl Model {
         if !request.tokens().into_iter().all(is_superseded) {
             self.set_region(request, terms.region);
         }
-        self.share_and_link(request);
+        self.share_and_link(Request { by_value: false, ..request });
         self.record_opt_in(request, purpose, at, until);
         Ok(())
     }
 
     fn record_opt_in(&mut self, request: Request, purpose: Purpose, at: u64, until: Option<u64>) {
         let mut opt_ins = self.statements_of(request, Kind::OptIn, purpose, at);
-        if let Some(account) = only_account(request) {
+        if let Some(account) = only_account(self.without_placeholders(request)) {
             let view = self.view(request.space, &[]);
             for holder in view.represented_by(view.resolve(account), purpose) {
                 let own = Token { space: request.space, ..holder };
@@ -111,17 +111,20 @@ impl Model {
         for opt_in in opt_ins {
             self.add_opt_in(Statement { until, ..opt_in });
         }
+        // The children share their tokens after rule 5 has been settled.
+        self.share(request);
     }
 
-    /// An opt-in replaces its holder's older opt-in to the same purpose. An attached identifier
-    /// keeps one for each author.
+    /// An opt-in replaces its holder's older opt-in to the same purpose. A number or custom
+    /// ID keeps one for each author.
     fn add_opt_in(&mut self, opt_in: Statement) {
         let Statement { space, holder, kind, purpose, at, .. } = opt_in;
-        let is_personal = self.view(space, &[]).is_personal(self.resolve(holder));
+        let has_authors = matches!(holder.id.kind(), Type::Phone | Type::Custom);
+
         let is_same = |old: &Statement| {
             let has_same_author = old.named.len() == opt_in.named.len()
                 && old.named.iter().all(|token| opt_in.named.contains(token));
-            (old.kind, old.purpose) == (kind, purpose) && (is_personal || has_same_author)
+            (old.kind, old.purpose) == (kind, purpose) && (!has_authors || has_same_author)
         };
         if self.held_by(space, holder).any(|old| is_same(old) && old.at > at) {
             return;
@@ -140,7 +143,7 @@ impl Model {
             if one.kind != Kind::AccountOptIn {
                 return true;
             }
-                        let Some(account) = one.authors.first().map(|token| self.resolve(*token)) else {
+            let Some(account) = one.authors.first().map(|token| self.resolve(*token)) else {
                 return false;
             };
             let view = self.view(one.space, &[]);
@@ -172,8 +175,7 @@ impl Model {
 }
 
 /// Returns the account of a request that names one, and no address or number.
-fn only_account(request: Request) -> Option<Token> {
-    let mut tokens = request.tokens();
+fn only_account(mut tokens: Vec<Token>) -> Option<Token> {
     tokens.retain(|token| !matches!(token.id.kind(), Type::Device | Type::Custom));
     match tokens[..] {
         [token] if token.id.kind() == Type::Account => Some(token),
