@@ -1,3 +1,5 @@
+import datetime
+
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from refrain.v1 import decision_pb2 as _decision_pb2
 from refrain.v1 import types_pb2 as _types_pb2
@@ -5,7 +7,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -114,7 +117,7 @@ class Explanation(_message.Message):
     def __init__(self, sentences: _Optional[_Iterable[str]] = ..., rule: _Optional[_Union[DecisionRule, str]] = ..., identifier: _Optional[int] = ..., statement: _Optional[_Union[Statement, _Mapping]] = ..., other_denials: _Optional[_Iterable[_Union[Statement, _Mapping]]] = ..., outranked: _Optional[_Iterable[_Union[Statement, _Mapping]]] = ..., remedy: _Optional[_Union[Remedy, _Mapping]] = ..., region: _Optional[str] = ..., missing_type: _Optional[str] = ...) -> None: ...
 
 class Statement(_message.Message):
-    __slots__ = ("kind", "purpose", "stated_at", "repeated_at", "valid_until", "identifier", "inherited", "linked_type", "namespace", "list", "partial_match", "dated_by_import", "several_accounts", "revision", "signal", "channel", "service", "requested_at")
+    __slots__ = ("kind", "purpose", "stated_at", "repeated_at", "valid_until", "identifier", "inherited", "linked_type", "namespace", "list", "partial_match", "dated_by_import", "several_accounts", "inferred", "revision", "signal", "channel", "service", "requested_at")
     KIND_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
     STATED_AT_FIELD_NUMBER: _ClassVar[int]
@@ -128,6 +131,7 @@ class Statement(_message.Message):
     PARTIAL_MATCH_FIELD_NUMBER: _ClassVar[int]
     DATED_BY_IMPORT_FIELD_NUMBER: _ClassVar[int]
     SEVERAL_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    INFERRED_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     SIGNAL_FIELD_NUMBER: _ClassVar[int]
     CHANNEL_FIELD_NUMBER: _ClassVar[int]
@@ -146,12 +150,13 @@ class Statement(_message.Message):
     partial_match: bool
     dated_by_import: bool
     several_accounts: bool
+    inferred: bool
     revision: int
     signal: _types_pb2.Signal
     channel: _types_pb2.Channel
     service: str
     requested_at: _timestamp_pb2.Timestamp
-    def __init__(self, kind: _Optional[_Union[StatementKind, str]] = ..., purpose: _Optional[str] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., repeated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., identifier: _Optional[int] = ..., inherited: bool = ..., linked_type: _Optional[str] = ..., namespace: _Optional[str] = ..., list: _Optional[str] = ..., partial_match: bool = ..., dated_by_import: bool = ..., several_accounts: bool = ..., revision: _Optional[int] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., service: _Optional[str] = ..., requested_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, kind: _Optional[_Union[StatementKind, str]] = ..., purpose: _Optional[str] = ..., stated_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., repeated_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., identifier: _Optional[int] = ..., inherited: _Optional[bool] = ..., linked_type: _Optional[str] = ..., namespace: _Optional[str] = ..., list: _Optional[str] = ..., partial_match: _Optional[bool] = ..., dated_by_import: _Optional[bool] = ..., several_accounts: _Optional[bool] = ..., inferred: _Optional[bool] = ..., revision: _Optional[int] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., service: _Optional[str] = ..., requested_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class Remedy(_message.Message):
     __slots__ = ("change", "purposes", "identifiers", "consent_texts", "end_overrides")
@@ -165,4 +170,4 @@ class Remedy(_message.Message):
     identifiers: _containers.RepeatedScalarFieldContainer[int]
     consent_texts: _containers.RepeatedScalarFieldContainer[str]
     end_overrides: bool
-    def __init__(self, change: _Optional[_Union[_types_pb2.Change, str]] = ..., purposes: _Optional[_Iterable[str]] = ..., identifiers: _Optional[_Iterable[int]] = ..., consent_texts: _Optional[_Iterable[str]] = ..., end_overrides: bool = ...) -> None: ...
+    def __init__(self, change: _Optional[_Union[_types_pb2.Change, str]] = ..., purposes: _Optional[_Iterable[str]] = ..., identifiers: _Optional[_Iterable[int]] = ..., consent_texts: _Optional[_Iterable[str]] = ..., end_overrides: _Optional[bool] = ...) -> None: ...
