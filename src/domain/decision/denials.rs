@@ -38,9 +38,9 @@ impl<'a> Question<'a> {
         for denied in check.identifiers(purpose) {
             let mut add = |(holder, choice): Held<'a>, is_inferred| {
                 let is_wish = matches!(choice.kind, ChoiceKind::OptOut | ChoiceKind::OptIn);
-                if !self.takes_back(denied, choice)
-                    && !(is_wish && self.recipients_take_back(denied, choice))
-                {
+                let is_revoked = self.takes_back(denied, choice)
+                    || is_wish && self.recipients_take_back(denied, choice);
+                if !is_revoked {
                     found.push(Denial { choice, holder, denied, purpose, is_inferred });
                 }
             };

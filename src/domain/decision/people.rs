@@ -174,6 +174,7 @@ impl Choices {
 }
 
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_field_names, reason = "`type` is a keyword")]
 pub struct Identifier {
     pub identifier_type: IdentifierType,
     pub kind: Kind,

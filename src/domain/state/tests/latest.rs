@@ -550,7 +550,7 @@ fn gate_decides_whole_customer_records_locally() {
         (OptIn, ADA, SMS, Reason::OptedIn),
     ] {
         gate.follow(&mut family, |family| {
-            assert!(family.set(change, "solo", who, purpose).changed)
+            assert!(family.set(change, "solo", who, purpose).changed);
         });
         assert_eq!(gate.reason(&family, ADA, purpose), Some(reason), "{change:?} by {who}");
     }

@@ -13,12 +13,32 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
     // The checks that must remain denied. Entries for a removed purpose are kept, because the
     // denial must still apply if the purpose is registered again.
     let mut denied: BTreeSet<Check> = BTreeSet::new();
+    let mut named_together: Vec<&[u8]> = Vec::new();
     for step in history {
         let approved = company.play(step);
-        let consenting = match step {
-            Step::OptIn { target, .. } | Step::LeaveList(target, _) => &target.people[..],
-            _ => &[],
+        if let Step::OptOut(target, ..)
+        | Step::OptIn { target, .. }
+        | Step::Gpc(target)
+        | Step::Link(target)
+        | Step::Import(target, ..)
+        | Step::Append(target, ..) = step
+        {
+            named_together.push(&target.people);
+        }
+        let mut consenting = match step {
+            Step::OptIn { target, .. } | Step::LeaveList(target, _) => target.people.clone(),
+            _ => Vec::new(),
         };
+        // From feature level 20, an opt-out ends for the whole person where it was made.
+        while let Some(&linked) = named_together
+            .iter()
+            .filter(|all| level >= 20 && all.iter().any(|one| consenting.contains(one)))
+            .flat_map(|all| all.iter())
+            .find(|one| !consenting.contains(one))
+        {
+            consenting.push(linked);
+        }
+
         // Removing a person from an imported list can also turn checks for other identifiers into
         // ALLOW, because the removal ends the opt-outs that were propagated from the list to linked
         // identifiers.

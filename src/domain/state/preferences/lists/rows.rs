@@ -300,9 +300,11 @@ impl Apply<'_> {
         let tokens = row
             .tokens
             .iter()
-            // The other identifiers tell whose opt-out it is.
+            // The other identifiers tell whose opt-out it is, unless the event would redate them.
             .filter(|subject| {
-                state.supports(Feature::LatestWish)
+                let is_redated =
+                    |purpose| records(subject).is_new_to_list(row.entry(purpose), row.stated_at);
+                state.supports(Feature::LatestWish) && !new_purposes.iter().copied().any(is_redated)
                     || new_purposes.iter().any(|purpose| is_new(subject, purpose))
             })
             .map(|subject| EventToken {

@@ -49,7 +49,9 @@ impl State {
                     }
                 }
             }
-            kept.iter().for_each(|source| changes.set_always(namespace, &token, source));
+            for source in &kept {
+                changes.set_always(namespace, &token, source);
+            }
         }
     }
 

@@ -103,7 +103,7 @@ impl State {
                     }
                     continue;
                 }
-                let support = view.support(web, actual, purpose);
+                let support = view.support(web, actual, purpose, cause);
                 let is_revoked =
                     stored.is_some_and(|one| !one.is_lifted()) && !view.denies(purpose);
                 if web.is_truncated || is_revoked && support.is_none() {
@@ -114,7 +114,7 @@ impl State {
                     let source = removal(StatementKind::Lifted);
                     let is_known = stored.map_or(view.is_lifted(purpose), |one| one.is_lifted());
                     if !is_known {
-                        let follows = support.flatten().unwrap_or(cause);
+                        let follows = support.unwrap_or(cause);
                         due.lifted.remove(web.namespace, &token, &source, follows);
                     }
                     view.replace(purpose, (!is_known || stored.is_some()).then_some(source.record));
@@ -221,9 +221,15 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns `Some` if the answer depends on an opt-in that the token does not have: an account's,
-    /// whose event is returned, or one that will expire.
-    fn support(&self, web: &Web, actual: Check<'_>, purpose: PurposeId) -> Option<Option<EventId>> {
+    /// Returns an event if the answer depends on an opt-in that the token does not have: that of an
+    /// account's opt-in, or `cause` for one that will expire.
+    fn support(
+        &self,
+        web: &Web,
+        actual: Check<'_>,
+        purpose: PurposeId,
+        cause: EventId,
+    ) -> Option<EventId> {
         let id = actual.named[0];
         let covering = web.people[id].choices.iter().filter(|one| {
             one.origin == Origin::Here && actual.registry.covers(one.purpose(), purpose)
@@ -241,13 +247,13 @@ impl<'a> View<'a> {
         if let Some(spoken) = spoken.max_by_key(|one| one.at)
             && has_effect()
         {
-            return Some(Some(spoken.record.event_id()));
+            return Some(spoken.record.event_id());
         }
         let expires = |one: &Choice| one.record.valid_until().is_some();
         let will_return = web.people.choices().any(expires)
             && !self.people.choices().any(expires)
             && newest_opt_out(Check { now: Millis::MAX, ..actual }, purpose).is_some();
-        will_return.then_some(None)
+        will_return.then_some(cause)
     }
 
     fn replace(&mut self, purpose: PurposeId, new: Option<Statement>) {

@@ -134,7 +134,10 @@ impl Search<'_> {
             }
             let other = match self.web.find(to.token) {
                 Some(other) => other,
-                None => self.identify(namespace, &[to.clone()], false),
+                None => {
+                    let tokens = [to.clone()];
+                    self.identify(namespace, &tokens, false)
+                }
             };
             if other != id && self.counts(id, namespace) && self.counts(other, namespace) {
                 for (one, other) in [(id, other), (other, id)] {

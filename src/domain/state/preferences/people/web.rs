@@ -210,7 +210,7 @@ impl Web {
     pub fn turning_points(&self, state: &State) -> Vec<PurposeId> {
         let registry = &*state.registry;
         let people = &self.people;
-        let stated = people.choices().map(|one| one.purpose());
+        let stated = people.choices().map(Choice::purpose);
         let mut all: Vec<_> = stated
             .chain(self.notices.iter().map(|one| one.record.purpose()))
             .chain(people.family_purposes.iter().chain(&people.gpc_purposes).copied())

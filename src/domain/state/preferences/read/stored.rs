@@ -57,7 +57,8 @@ impl Web {
             Some(_) => persons.all(is_unanswered),
             None => self.named.iter().any(is_unanswered),
         };
-        matches!(finding, Finding::Denied(denial) if denial.choice.kind != ChoiceKind::Bounce)
+        matches!(finding, Finding::Denied(denial)
+            if denial.choice.kind != ChoiceKind::Bounce && denial.purpose == purpose)
             && (is_denied || check.denials(purpose).iter().any(is_final))
     }
 }

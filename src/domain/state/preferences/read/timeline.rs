@@ -74,7 +74,7 @@ impl<'a> Timeline<'a> {
 
     fn add(&mut self, id: Id, choice: Choice, dated: DatedStatement) {
         let (record, at) = (dated.record, dated.record.stated_at());
-        self.statements.push((id, Choice { record, at, ..choice }, dated));
+        self.statements.push((id, Choice { at, record, ..choice }, dated));
     }
 
     fn add_earlier(&mut self, id: Id, dated: DatedStatement) {

@@ -167,7 +167,7 @@ impl Subject<'_> {
         let is_denied =
             |id: &Id| evaluation.find(web, Check { named: from_ref(id), ..check }).denies();
         let consent = |id: Id| Some((id, check.consent(id, purpose, false)?));
-        let address = web.named.iter().copied().filter(|id| check.is_address(*id, purpose));
+        let mut address = web.named.iter().copied().filter(|id| check.is_address(*id, purpose));
         let has_opted_out = |id: &Id| {
             let mut own = web.people[*id].choices_of(ChoiceKind::OptOut);
             own.any(|one| check.registry.covers(one.purpose(), purpose))
@@ -183,7 +183,7 @@ impl Subject<'_> {
         };
         let holders = web.joined_person().into_iter().chain(web.named.iter().copied());
         let (rule, id, held) = if web.named.iter().any(is_denied)
-            && let Some(held) = address.filter_map(consent).next()
+            && let Some(held) = address.find_map(consent)
         {
             (Rule::AddressDecides, held.0, held)
         } else if of.statement.is_none()

@@ -200,7 +200,7 @@ impl Records {
     pub fn untie(&mut self, key: Key, is_removed: impl Fn(&Tie) -> bool) {
         let mut removed = Vec::new();
         self.update_tied(key, |tied| {
-            removed.extend(tied.ties.extract_if(.., |tie| is_removed(tie)))
+            removed.extend(tied.ties.extract_if(.., |tie| is_removed(tie)));
         });
         for tie in removed {
             self.update_tied(tie.key(key), |other| {

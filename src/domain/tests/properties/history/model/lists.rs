@@ -104,7 +104,16 @@ impl Model {
         let at = ago.map_or(self.now, |ago| ago.before(self.now));
         let is_dated = ago.is_some() && !matches!(action, Action::AppendIfNew(..));
         let opted_in_at = ago.is_none().then(|| self.last_opt_in(request, purpose));
-        for statement in self.statements_of(request, Kind::Entry(list), purpose, at) {
+        let statements = self.statements_of(request, Kind::Entry(list), purpose, at);
+        // An identifier that keeps an earlier date does not tell whose opt-out the others' is.
+        let keeps_date = |one: &&Statement| {
+            let entry = self.find_entry(one, list).map(|index| &self.entries[index]);
+            ago.is_some() && !is_dated && entry.is_some_and(|entry| entry.statement.at < at)
+        };
+        let unnamed: Vec<_> = statements.iter().filter(keeps_date).map(|one| one.holder).collect();
+        for mut statement in statements {
+            statement.is_anonymous = statement.named.iter().all(|token| unnamed.contains(token));
+
             let mut row = Row { at, is_dated, imports };
             let is_anonymous = statement.is_anonymous;
             let index = self.find_entry(&statement, list).unwrap_or_else(|| {

@@ -138,7 +138,7 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
             let remains = |part| after(part).opt_outs(new).iter().any(has_date);
             let parts = || NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
             if !kept.iter().any(|one| one.at == opt_out.at && one.purpose.covers(purpose))
-                && parts().any(|part| denied(part) && !remains(part))
+                && !remains(purpose)
                 && parts().all(|part| denied(part) || stays_allowed(part, opt_out))
             {
                 let had_it = |one: &Token| *one == earlier.resolve(opt_out.holder);
