@@ -39,7 +39,9 @@ impl<'a> Question<'a> {
             let mut add = |(holder, choice): Held<'a>, is_inferred| {
                 let is_wish = matches!(choice.kind, ChoiceKind::OptOut | ChoiceKind::OptIn);
                 let is_revoked = self.takes_back(denied, choice)
-                    || is_wish && self.recipients_take_back(denied, choice);
+                    || is_wish
+                        && check.named.len() > 1
+                        && self.recipients_take_back(denied, choice);
                 if !is_revoked {
                     found.push(Denial { choice, holder, denied, purpose, is_inferred });
                 }
@@ -193,7 +195,7 @@ impl<'a> Question<'a> {
     }
 
     /// Returns an identifier's statements about a purpose and its ancestors.
-    fn covering(self, id: Id, purpose: PurposeId) -> impl Iterator<Item = &'a Choice> {
+    pub fn covering(self, id: Id, purpose: PurposeId) -> impl Iterator<Item = &'a Choice> {
         let choices = &self.check.people[id].choices;
         self.check.registry.path(purpose).flat_map(|step| choices.about(step))
     }

@@ -120,12 +120,12 @@ impl<'a> Check<'a> {
     pub fn direct_denials(self, purpose: PurposeId) -> Vec<Denial<'a>> {
         let mut denials = Vec::new();
         for &source in [purpose].iter().chain(self.registry.also_denied_by(purpose)) {
-            let may_deny = |one: &Choice| {
-                self.registry.covers(one.purpose(), source)
-                    && !(one.kind == ChoiceKind::OptIn && self.is_valid(one, source))
-            };
-            if self.people.choices().any(may_deny) {
-                Question { check: self, purpose, source }.answer(&mut denials);
+            let may_deny =
+                |one: &Choice| !(one.kind == ChoiceKind::OptIn && self.is_valid(one, source));
+            let question = Question { check: self, purpose, source };
+            let mut all = 0..self.people.identifiers.len();
+            if all.any(|id| question.covering(id, source).any(may_deny)) {
+                question.answer(&mut denials);
             }
         }
         denials
@@ -167,8 +167,8 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// Returns an identifier's newest valid opt-in. If the default is DENY, an opt-in to an ancestor
-    /// does not cover a purpose that has its own consent text or is newer than the opt-in.
+    /// Returns an identifier's newest valid opt-in. If the default is DENY, an opt-in to an
+    /// ancestor does not cover a purpose that has its own consent text or is newer than the opt-in.
     pub fn consent(self, id: Id, purpose: PurposeId, is_required: bool) -> Option<&'a Choice> {
         let registry = self.registry;
         let opt_ins = self.people[id].choices_of(ChoiceKind::OptIn);

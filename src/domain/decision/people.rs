@@ -277,6 +277,9 @@ impl People {
 
     /// Returns the identifiers that are attached to the person of a personal identifier.
     pub fn attached(&self, id: Id) -> SmallVec<Id, 4> {
+        if self.identifiers.iter().all(Identifier::is_personal) {
+            return SmallVec::new();
+        }
         let linked = self[id].person.iter().flat_map(|member| self.linked(*member));
         distinct(linked.filter(|other| !self[*other].is_personal()))
     }

@@ -145,7 +145,8 @@ impl Rewind {
         self.inherit(&namespace, &[subjects], &event)
     }
 
-    /// Appends an event. Its links or marks can end a denial, which must hold in the restored state.
+    /// Appends an event. Its links or marks can end a denial, which must hold in the restored
+    /// state.
     fn append_keeping(
         &mut self,
         namespace: &Namespace,

@@ -55,7 +55,8 @@ impl State {
         }
     }
 
-    /// Returns whether every opt-in that revokes an opt-out of this date and purpose revokes `lost`.
+    /// Returns whether every opt-in that revokes an opt-out of this date and purpose revokes
+    /// `lost`.
     fn outlasts(&self, (at, purpose): (Millis, PurposeId), lost: &Choice) -> bool {
         at == lost.at || at > lost.at && self.registry.covers(lost.purpose(), purpose)
     }

@@ -1,7 +1,8 @@
-//! Links between identifiers, and the steps that follow from a change to them or to their statements.
+//! Links between identifiers, and the steps that follow from a change to them or to their
+//! statements.
 //!
-//! `ties` stores links, and `web` gathers those around a subject for a decision. `links` and `graph`
-//! read the rings in which feature levels before 20 stored theirs.
+//! `ties` stores links, and `web` gathers those around a subject for a decision. `links` and
+//! `graph` read the rings in which feature levels before 20 stored theirs.
 
 pub mod aliases;
 pub mod derived;

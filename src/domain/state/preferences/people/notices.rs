@@ -213,7 +213,8 @@ impl<'a> View<'a> {
         path.find_map(|step| self.notice_at(step)).is_some_and(Statement::is_lifted)
     }
 
-    /// Returns whether an opt-out needs a notice: the token seems allowed, or denied by a newer one.
+    /// Returns whether an opt-out needs a notice: the token seems allowed, or denied by a newer
+    /// one.
     fn misses(&self, purpose: PurposeId, opt_out: &Choice) -> bool {
         match self.notice_at(purpose).filter(|one| !one.is_lifted()) {
             Some(stored) if stored.stated_at() >= opt_out.at => stored.stated_at() > opt_out.at,

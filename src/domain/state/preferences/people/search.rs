@@ -16,7 +16,8 @@ use crate::{IdentifierType, Mark, SubjectToken, Token, TokenRole, calling_codes,
 pub enum Depth {
     /// Not at all, as in a gate. The notices take the place of the other identifiers' opt-outs.
     Notices,
-    /// To everyone who can affect a check: the persons, and those who share an identifier with them.
+    /// To everyone who can affect a check: the persons, and those who share an identifier with
+    /// them.
     Check,
     /// Like `Check`, for tokens that the state has supplied.
     Stored,

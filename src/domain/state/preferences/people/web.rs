@@ -171,8 +171,8 @@ impl Web {
             && to_users.all(|edge| self.find(edge.to.token).is_some())
     }
 
-    /// Returns the record to show for a denial. That of another identifier or namespace would reveal
-    /// a link, so a notice stands in for it. There is none while a scan has yet to write it.
+    /// Returns the record to show for a denial. That of another identifier or namespace would
+    /// reveal a link, so a notice stands in for it. There is none while a scan has yet to write it.
     pub fn cited(&self, state: &State, denial: &Denial<'_>) -> Option<Statement> {
         let Denial { choice, holder, denied, purpose, .. } = *denial;
         if holder == denied && choice.origin == Origin::Here && !choice.is_from_account() {

@@ -1,5 +1,5 @@
-//! Evaluates a check: supplies the rules of [`crate::decision`] with defaults and overrides, and turns
-//! their finding into a verdict.
+//! Evaluates a check: supplies the rules of [`crate::decision`] with defaults and overrides, and
+//! turns their finding into a verdict.
 
 use crate::decision::{Check, ChoiceKind, Denial, Finding};
 use crate::state::State;
@@ -261,15 +261,14 @@ impl Evaluation<'_> {
         if self.purpose.essential {
             return self.verdict(Decision::Allow, Reason::Essential, None);
         }
-        let findings = web
+        let mut findings = web
             .named
             .chunks(size)
             .map(|named| self.find(web, web.check(self.state, named, self.at)));
         // A query has at least one identifier. Fail closed anyway.
-        self.verdict_for(
-            web,
-            findings.min_by_key(|one| !one.denies()).unwrap_or(Finding::DefaultDeny(0)),
-        )
+        let first = findings.next().unwrap_or(Finding::DefaultDeny(0));
+        let denial = if first.denies() { None } else { findings.find(|one| one.denies()) };
+        self.verdict_for(web, denial.unwrap_or(first))
     }
 
     /// Applies the rules to a check of some of a web's identifiers.

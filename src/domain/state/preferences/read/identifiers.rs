@@ -18,7 +18,8 @@ impl State {
             return Ok(self.legacy_identifiers(id, tokens));
         }
         let web = self.web(id, tokens);
-        // Staff must see a number that others use too, but a shared ID's history is not the person's.
+        // Staff must see a number that others use too, but a shared ID's history is not the
+        // person's.
         let is_listed = |one| web.is_exclusive(one) || web.people[one].kind == Kind::Phone;
         // A relative can still have the links of an identifier that was erased here.
         let is_hidden = |one: &SubjectToken| {

@@ -58,7 +58,8 @@ pub struct PeriodQuery<'a> {
 pub struct AuditedSubject<'a> {
     pub(crate) query: PeriodQuery<'a>,
     pub(crate) tokens: &'a [SubjectToken],
-    /// The linked identifiers. The graph is empty from feature level 20, and the web is missing below it.
+    /// The linked identifiers. The graph is empty from feature level 20, and the web is missing
+    /// below it.
     pub(crate) graph: Graph,
     web: Option<Web>,
     pub(crate) holders: Vec<Holder>,

@@ -15,8 +15,8 @@ use crate::{
 };
 
 impl State {
-    /// Returns whether a change has an expiry, a consent text, a channel or a new region, which need
-    /// an event even if the preference stays the same.
+    /// Returns whether a change has an expiry, a consent text, a channel or a new region, which
+    /// need an event even if the preference stays the same.
     pub(crate) fn has_new_details(&self, change: &SubjectChange<'_>) -> bool {
         let region_unchanged = |subject: &SubjectToken| {
             let key = Key::new(change.namespace_id, subject.token);

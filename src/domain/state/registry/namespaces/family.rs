@@ -77,7 +77,8 @@ impl State {
         Ok(())
     }
 
-    /// Starts the scan that rewrites the notices, after a change that can affect anyone's decisions.
+    /// Starts the scan that rewrites the notices, after a change that can affect anyone's
+    /// decisions.
     pub(crate) fn restart_notice_scan(&mut self) {
         if self.supports(Feature::LatestWish) && self.records.len() > 0 {
             self.family_backfill = JournalScan { scanned_to: 0, scan_until: self.revision };

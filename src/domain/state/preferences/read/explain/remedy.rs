@@ -56,7 +56,8 @@ impl Subject<'_> {
         })
     }
 
-    /// Returns the purpose that would be denied if the `changed` identifiers had just made a choice.
+    /// Returns the purpose that would be denied if the `changed` identifiers had just made a
+    /// choice.
     fn assume(
         &self,
         evaluation: &Evaluation<'_>,

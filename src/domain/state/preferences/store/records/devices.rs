@@ -89,7 +89,8 @@ impl Records {
         all.map(|(key, ends)| (*key, &ends[..]))
     }
 
-    /// Returns the token with its type and role, if it is an attached device. Only its owners store them.
+    /// Returns the token with its type and role, if it is an attached device. Only its owners store
+    /// them.
     pub fn attached_device(&self, token: Token) -> Option<SubjectToken> {
         let (key, ends) = self.attachments(token).min_by_key(|(key, _)| *key)?;
         let owner = ends.iter().find(|end| end.is_owner())?.subject(key).token;

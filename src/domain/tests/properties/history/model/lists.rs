@@ -125,7 +125,8 @@ impl Model {
                 self.entries.len() - 1
             });
             let entry = &mut self.entries[index];
-            // Only a row that changes an entry makes it anonymous, and an undo does not reverse that.
+            // Only a row that changes an entry makes it anonymous, and an undo does not reverse
+            // that.
             entry.statement.is_anonymous |= is_anonymous && is_dated && at > entry.statement.at;
             entry.add(row, opted_in_at);
         }

@@ -147,7 +147,8 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
                         && (had_it(&old) || earlier.hashes(old).iter().any(had_it)),
                     ..Statement::new(earlier.space, holder, Kind::KeptPart, purpose, opt_out.at)
                 };
-                // An opt-in to an ancestor that left the opt-out in effect must not revoke its part.
+                // An opt-in to an ancestor that left the opt-out in effect must not revoke its
+                // part.
                 let is_part = (purpose != opt_out.purpose || opt_out.kind == Kind::KeptPart)
                     && !before(purpose).is_revoked(old, &part);
                 kept.push(if is_part { part } else { Statement { kind: Kind::Kept, ..part } });
@@ -158,8 +159,8 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
 }
 
 impl View<'_> {
-    /// Returns what is linked to the named identifiers, through personal identifiers and through the
-    /// numbers and custom IDs that at most one person uses. `only` follows just one namespace's
+    /// Returns what is linked to the named identifiers, through personal identifiers and through
+    /// the numbers and custom IDs that at most one person uses. `only` follows just one namespace's
     /// links to custom IDs.
     fn erased_with(&self, named: &[Token], only: Option<Space>) -> Vec<Token> {
         let is_erasable = |token: &Token| {
