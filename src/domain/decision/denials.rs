@@ -79,12 +79,12 @@ impl<'a> Question<'a> {
     /// Rule 4, and the anonymous opt-outs of rule 7.
     fn opt_outs_of_person(self, id: Id, minds_household: bool, visit: &mut dyn FnMut(Held<'a>)) {
         let Check { people, named, .. } = self.check;
+        let may_be_partner =
+            |member: Id| minds_household && people[id].is_household && !named.contains(&member);
         for &holder in &people[id].person {
-            let may_be_partner =
-                minds_household && people[id].is_household && !named.contains(&holder);
             let standing = self.opt_outs(holder);
             standing
-                .filter(|opt_out| may_be_partner || !self.takes_back(holder, opt_out))
+                .filter(|opt_out| may_be_partner(holder) || !self.takes_back(holder, opt_out))
                 .for_each(|opt_out| visit((holder, opt_out)));
         }
         for holder in people.attached(id).into_iter().filter(|one| people[*one].reaches_users()) {
@@ -92,7 +92,7 @@ impl<'a> Question<'a> {
                 Author::Anonymous => true,
                 Author::Unknown => false,
                 Author::Named(author) | Author::Account(author) => {
-                    people[id].person.contains(&author)
+                    people[id].person.contains(&author) && !may_be_partner(author)
                 }
             };
             for opt_out in self.opt_outs(holder).filter(|one| one.author == Author::Anonymous) {

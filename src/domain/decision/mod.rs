@@ -233,7 +233,10 @@ impl<'a> Check<'a> {
             return true;
         }
         match opt_in.author {
-            Author::Named(author) | Author::Account(author) => is_in_check(author),
+            Author::Named(author) | Author::Account(author) => {
+                is_in_check(author)
+                    && (!people[author].is_household || self.named.contains(&author))
+            }
             Author::Anonymous => {
                 let is_only_user = |user: Id| is_in_check(user) && !people[user].is_household;
                 people[recipient].role == Role::Attached

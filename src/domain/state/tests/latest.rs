@@ -197,6 +197,10 @@ fn upgrade_does_not_let_one_user_of_a_number_revoke_a_stop_for_another() {
     let allowed =
         ["ada +12025550101", "bob +12025550101"].map(|who| family.allows("solo", who, SMS));
     assert_eq!(allowed, [true, false]);
+    family.set(OptIn, "solo", "ada +12025550101", SMS);
+    for who in ["bob", "bob +12025550101", "bob@ +12025550101"] {
+        assert!(!family.allows("solo", who, SMS), "{who}");
+    }
 }
 
 #[test]

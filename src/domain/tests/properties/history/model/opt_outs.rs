@@ -70,11 +70,12 @@ impl<'a> Evaluation<'a> {
                 }),
             );
         }
+        let speakers: Vec<_> = person.iter().copied().filter(&may_take_back).collect();
         for holder in self.view.attached(person).into_iter().filter(|one| self.passes_back(*one)) {
             found.extend(self.held_by(holder).filter(|opt_out| {
                 opt_out.is_anonymous
                     && !self.revoking(holder, opt_out).any(|opt_in| {
-                        opt_in.is_anonymous || self.names_one_of(opt_in, holder, person)
+                        opt_in.is_anonymous || self.names_one_of(opt_in, holder, &speakers)
                     })
             }));
         }
@@ -199,7 +200,9 @@ impl<'a> Evaluation<'a> {
         }
         let is_in_check =
             |user: &Vec<_>| self.people.contains(&user[0]) && !view.is_household(user);
-        self.names_one_of(opt_in, recipient, &self.people)
+        let mut speakers = self.people.clone();
+        speakers.retain(|one| self.tokens.contains(one) || !view.is_household(&view.person(*one)));
+        self.names_one_of(opt_in, recipient, &speakers)
             || opt_in.is_anonymous
                 && !view.is_crowd(recipient)
                 && !view.is_marked_shared(recipient)
