@@ -206,7 +206,7 @@ impl<'a> Question<'a> {
     }
 
     fn takes_back(self, id: Id, denial: &Choice) -> bool {
-        self.revoking(id, denial).next().is_some()
+        self.check.people[id].choices.may_revoke && self.revoking(id, denial).next().is_some()
     }
 
     /// Returns an identifier's opt-ins that revoke a denial. Only a consent replaces an ended one.

@@ -141,13 +141,17 @@ impl Choice {
 
 /// An identifier's statements, sorted by purpose and in the same order on every node.
 #[derive(Debug, Clone, Default)]
-pub struct Choices(SmallVec<Choice, 1>);
+pub struct Choices {
+    all: SmallVec<Choice, 1>,
+    /// `false` only if there is no opt-in, so that nothing can be revoked.
+    pub(super) may_revoke: bool,
+}
 
 impl std::ops::Deref for Choices {
     type Target = [Choice];
 
     fn deref(&self) -> &[Choice] {
-        &self.0
+        &self.all
     }
 }
 
@@ -155,15 +159,16 @@ impl Choices {
     pub fn push(&mut self, choice: Choice) {
         let rank = |one: &Choice| (one.purpose(), one.key, one.record.selector());
         let at = self.partition_point(|one| rank(one) <= rank(&choice));
-        self.0.insert(at, choice);
+        self.all.insert(at, choice);
+        self.may_revoke |= choice.kind == ChoiceKind::OptIn;
     }
 
     pub fn retain(&mut self, is_wanted: impl Fn(&Choice) -> bool) {
-        self.0.retain(|one| is_wanted(one));
+        self.all.retain(|one| is_wanted(one));
     }
 
     pub fn set_author(&mut self, index: usize, author: Author) {
-        self.0[index].author = author;
+        self.all[index].author = author;
     }
 
     /// Returns the statements about exactly this purpose.
