@@ -132,13 +132,9 @@ impl Search<'_> {
             if from != id || self.web.people[id].role == Role::Placeholder {
                 continue;
             }
-            let other = match self.web.find(to.token) {
-                Some(other) => other,
-                None => {
-                    let tokens = [to.clone()];
-                    self.identify(namespace, &tokens, false)
-                }
-            };
+            let tokens = [to.clone()];
+            let known = self.web.find(tokens[0].token);
+            let other = known.unwrap_or_else(|| self.identify(namespace, &tokens, false));
             if other != id && self.counts(id, namespace) && self.counts(other, namespace) {
                 for (one, other) in [(id, other), (other, id)] {
                     let links = &mut self.web.people.identifiers[one].links;
