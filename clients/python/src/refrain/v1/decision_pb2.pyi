@@ -1,12 +1,9 @@
-import datetime
-
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from refrain.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -30,7 +27,7 @@ class CheckRequest(_message.Message):
     want_stamp: bool
     region: str
     gpc: bool
-    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purpose: _Optional[str] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., want_stamp: _Optional[bool] = ..., region: _Optional[str] = ..., gpc: _Optional[bool] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purpose: _Optional[str] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., want_stamp: bool = ..., region: _Optional[str] = ..., gpc: bool = ...) -> None: ...
 
 class CheckResponse(_message.Message):
     __slots__ = ("decision", "reason", "event_id", "revision", "decision_id", "evaluated_at", "stamp", "override_id", "refused_part", "no_override_for", "warnings")
@@ -56,7 +53,7 @@ class CheckResponse(_message.Message):
     refused_part: str
     no_override_for: str
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, decision: _Optional[_Union[_types_pb2.Decision, str]] = ..., reason: _Optional[_Union[_types_pb2.Reason, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., decision_id: _Optional[str] = ..., evaluated_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., stamp: _Optional[str] = ..., override_id: _Optional[str] = ..., refused_part: _Optional[str] = ..., no_override_for: _Optional[str] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    def __init__(self, decision: _Optional[_Union[_types_pb2.Decision, str]] = ..., reason: _Optional[_Union[_types_pb2.Reason, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., decision_id: _Optional[str] = ..., evaluated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stamp: _Optional[str] = ..., override_id: _Optional[str] = ..., refused_part: _Optional[str] = ..., no_override_for: _Optional[str] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class BatchCheckRequest(_message.Message):
     __slots__ = ("items",)

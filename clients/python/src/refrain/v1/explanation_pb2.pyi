@@ -1,5 +1,3 @@
-import datetime
-
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from refrain.v1 import decision_pb2 as _decision_pb2
 from refrain.v1 import types_pb2 as _types_pb2
@@ -7,8 +5,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -156,7 +153,7 @@ class Statement(_message.Message):
     channel: _types_pb2.Channel
     service: str
     requested_at: _timestamp_pb2.Timestamp
-    def __init__(self, kind: _Optional[_Union[StatementKind, str]] = ..., purpose: _Optional[str] = ..., stated_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., repeated_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., identifier: _Optional[int] = ..., inherited: _Optional[bool] = ..., linked_type: _Optional[str] = ..., namespace: _Optional[str] = ..., list: _Optional[str] = ..., partial_match: _Optional[bool] = ..., dated_by_import: _Optional[bool] = ..., several_accounts: _Optional[bool] = ..., inferred: _Optional[bool] = ..., revision: _Optional[int] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., service: _Optional[str] = ..., requested_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, kind: _Optional[_Union[StatementKind, str]] = ..., purpose: _Optional[str] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., repeated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., identifier: _Optional[int] = ..., inherited: bool = ..., linked_type: _Optional[str] = ..., namespace: _Optional[str] = ..., list: _Optional[str] = ..., partial_match: bool = ..., dated_by_import: bool = ..., several_accounts: bool = ..., inferred: bool = ..., revision: _Optional[int] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., service: _Optional[str] = ..., requested_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class Remedy(_message.Message):
     __slots__ = ("change", "purposes", "identifiers", "consent_texts", "end_overrides")
@@ -170,4 +167,4 @@ class Remedy(_message.Message):
     identifiers: _containers.RepeatedScalarFieldContainer[int]
     consent_texts: _containers.RepeatedScalarFieldContainer[str]
     end_overrides: bool
-    def __init__(self, change: _Optional[_Union[_types_pb2.Change, str]] = ..., purposes: _Optional[_Iterable[str]] = ..., identifiers: _Optional[_Iterable[int]] = ..., consent_texts: _Optional[_Iterable[str]] = ..., end_overrides: _Optional[bool] = ...) -> None: ...
+    def __init__(self, change: _Optional[_Union[_types_pb2.Change, str]] = ..., purposes: _Optional[_Iterable[str]] = ..., identifiers: _Optional[_Iterable[int]] = ..., consent_texts: _Optional[_Iterable[str]] = ..., end_overrides: bool = ...) -> None: ...

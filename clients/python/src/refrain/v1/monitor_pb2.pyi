@@ -1,13 +1,10 @@
-import datetime
-
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from refrain.v1 import decision_pb2 as _decision_pb2
 from refrain.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -35,7 +32,7 @@ class Processing(_message.Message):
     processed_at: _timestamp_pb2.Timestamp
     decision_id: str
     stamp: str
-    def __init__(self, identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purpose: _Optional[str] = ..., processed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., decision_id: _Optional[str] = ..., stamp: _Optional[str] = ...) -> None: ...
+    def __init__(self, identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purpose: _Optional[str] = ..., processed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., decision_id: _Optional[str] = ..., stamp: _Optional[str] = ...) -> None: ...
 
 class ReportProcessingResponse(_message.Message):
     __slots__ = ("judged", "violations", "refused")
@@ -77,7 +74,7 @@ class ListViolationsRequest(_message.Message):
     since: _timestamp_pb2.Timestamp
     limit: int
     before_revision: int
-    def __init__(self, namespace: _Optional[str] = ..., service: _Optional[str] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., service: _Optional[str] = ..., since: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ...) -> None: ...
 
 class ListViolationsResponse(_message.Message):
     __slots__ = ("events", "next_before_revision")
@@ -105,7 +102,7 @@ class ListProcessingResponse(_message.Message):
     complete_since: _timestamp_pb2.Timestamp
     nodes_missing: int
     violations: _containers.RepeatedCompositeFieldContainer[_types_pb2.Event]
-    def __init__(self, reports: _Optional[_Iterable[_Union[ReportedProcessing, _Mapping]]] = ..., complete_since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., nodes_missing: _Optional[int] = ..., violations: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ...) -> None: ...
+    def __init__(self, reports: _Optional[_Iterable[_Union[ReportedProcessing, _Mapping]]] = ..., complete_since: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., nodes_missing: _Optional[int] = ..., violations: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ...) -> None: ...
 
 class ReportedProcessing(_message.Message):
     __slots__ = ("service", "purpose", "processed_at", "principal", "allowed_at", "allowed_revision", "violation")
@@ -123,7 +120,7 @@ class ReportedProcessing(_message.Message):
     allowed_at: _timestamp_pb2.Timestamp
     allowed_revision: int
     violation: _types_pb2.ViolationKind
-    def __init__(self, service: _Optional[str] = ..., purpose: _Optional[str] = ..., processed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., principal: _Optional[str] = ..., allowed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., allowed_revision: _Optional[int] = ..., violation: _Optional[_Union[_types_pb2.ViolationKind, str]] = ...) -> None: ...
+    def __init__(self, service: _Optional[str] = ..., purpose: _Optional[str] = ..., processed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., principal: _Optional[str] = ..., allowed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., allowed_revision: _Optional[int] = ..., violation: _Optional[_Union[_types_pb2.ViolationKind, str]] = ...) -> None: ...
 
 class GetScoresRequest(_message.Message):
     __slots__ = ("service", "hours")
@@ -173,7 +170,7 @@ class ListAnomaliesRequest(_message.Message):
     since: _timestamp_pb2.Timestamp
     limit: int
     before_revision: int
-    def __init__(self, namespace: _Optional[str] = ..., kind: _Optional[_Union[_types_pb2.AnomalyKind, str]] = ..., since: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., kind: _Optional[_Union[_types_pb2.AnomalyKind, str]] = ..., since: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ...) -> None: ...
 
 class ListAnomaliesResponse(_message.Message):
     __slots__ = ("events", "next_before_revision")
@@ -213,4 +210,4 @@ class ConfigureAnomaliesResponse(_message.Message):
     revision: int
     changed: bool
     request_id: str
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: _Optional[bool] = ..., request_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ...) -> None: ...

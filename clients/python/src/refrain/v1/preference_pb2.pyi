@@ -1,5 +1,3 @@
-import datetime
-
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from refrain.v1 import explanation_pb2 as _explanation_pb2
 from refrain.v1 import journal_pb2 as _journal_pb2
@@ -7,8 +5,7 @@ from refrain.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -44,7 +41,7 @@ class SetOptOutRequest(_message.Message):
     return_at_commit: bool
     channel: _types_pb2.Channel
     reference: str
-    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: _Optional[bool] = ..., expressed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., return_at_commit: _Optional[bool] = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetOptOutResponse(_message.Message):
     __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "committed", "effective", "joined_accounts", "warnings", "outranked_purposes")
@@ -72,7 +69,7 @@ class SetOptOutResponse(_message.Message):
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
     outranked_purposes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: _Optional[bool] = ..., received_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., committed: _Optional[bool] = ..., effective: _Optional[bool] = ..., joined_accounts: _Optional[bool] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., outranked_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., outranked_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Evidence(_message.Message):
     __slots__ = ("statement", "ip_address", "user_agent")
@@ -120,7 +117,7 @@ class SetOptInRequest(_message.Message):
     consent_text: str
     confirm: bool
     list: str
-    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: _Optional[bool] = ..., expressed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: _Optional[bool] = ..., list: _Optional[str] = ...) -> None: ...
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ...) -> None: ...
 
 class SetOptInResponse(_message.Message):
     __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings", "remaining_opt_outs")
@@ -150,7 +147,7 @@ class SetOptInResponse(_message.Message):
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
     remaining_opt_outs: _containers.RepeatedCompositeFieldContainer[RemainingOptOut]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: _Optional[bool] = ..., received_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: _Optional[bool] = ..., effective: _Optional[bool] = ..., joined_accounts: _Optional[bool] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ...) -> None: ...
 
 class SetPreferencesRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "opt_out", "opt_in", "signal", "schema_version", "min_revision", "evidence", "service", "if_last_revision", "receipt", "expressed_at", "region", "valid_for_days", "consent_text", "confirm", "list", "return_at_commit", "channel", "reference")
@@ -196,7 +193,7 @@ class SetPreferencesRequest(_message.Message):
     return_at_commit: bool
     channel: _types_pb2.Channel
     reference: str
-    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., opt_out: _Optional[_Iterable[str]] = ..., opt_in: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: _Optional[bool] = ..., expressed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: _Optional[bool] = ..., list: _Optional[str] = ..., return_at_commit: _Optional[bool] = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., opt_out: _Optional[_Iterable[str]] = ..., opt_in: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetPreferencesResponse(_message.Message):
     __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings", "remaining_opt_outs", "outranked_purposes")
@@ -228,7 +225,7 @@ class SetPreferencesResponse(_message.Message):
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
     remaining_opt_outs: _containers.RepeatedCompositeFieldContainer[RemainingOptOut]
     outranked_purposes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: _Optional[bool] = ..., received_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: _Optional[bool] = ..., effective: _Optional[bool] = ..., joined_accounts: _Optional[bool] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ..., outranked_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ..., outranked_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LinkIdentifiersRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers")
@@ -314,7 +311,7 @@ class LinkIdentifiersResponse(_message.Message):
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
     remaining_opt_outs: _containers.RepeatedCompositeFieldContainer[RemainingOptOut]
     missing_consents: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: _Optional[bool] = ..., request_id: _Optional[str] = ..., joined_accounts: _Optional[bool] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ..., missing_consents: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ..., missing_consents: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RemainingOptOut(_message.Message):
     __slots__ = ("purpose", "named", "outranked")
@@ -324,7 +321,7 @@ class RemainingOptOut(_message.Message):
     purpose: str
     named: bool
     outranked: bool
-    def __init__(self, purpose: _Optional[str] = ..., named: _Optional[bool] = ..., outranked: _Optional[bool] = ...) -> None: ...
+    def __init__(self, purpose: _Optional[str] = ..., named: bool = ..., outranked: bool = ...) -> None: ...
 
 class ReportSignalRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "signal", "schema_version", "service")
@@ -360,7 +357,7 @@ class ReportSignalResponse(_message.Message):
     purposes: _containers.RepeatedScalarFieldContainer[str]
     joined_accounts: bool
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: _Optional[bool] = ..., received_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., purposes: _Optional[_Iterable[str]] = ..., joined_accounts: _Optional[bool] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., purposes: _Optional[_Iterable[str]] = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class EraseEvidenceRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers")
@@ -430,7 +427,7 @@ class ImportEntriesRequest(_message.Message):
     entries: _containers.RepeatedCompositeFieldContainer[ImportEntry]
     return_at_commit: bool
     complete: CompleteImport
-    def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., first_row: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[ImportEntry, _Mapping]]] = ..., return_at_commit: _Optional[bool] = ..., complete: _Optional[_Union[CompleteImport, _Mapping]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., first_row: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[ImportEntry, _Mapping]]] = ..., return_at_commit: bool = ..., complete: _Optional[_Union[CompleteImport, _Mapping]] = ...) -> None: ...
 
 class CompleteImport(_message.Message):
     __slots__ = ("baseline_purposes", "covers_earlier_purposes", "allow_shrink")
@@ -440,7 +437,7 @@ class CompleteImport(_message.Message):
     baseline_purposes: _containers.RepeatedScalarFieldContainer[str]
     covers_earlier_purposes: bool
     allow_shrink: bool
-    def __init__(self, baseline_purposes: _Optional[_Iterable[str]] = ..., covers_earlier_purposes: _Optional[bool] = ..., allow_shrink: _Optional[bool] = ...) -> None: ...
+    def __init__(self, baseline_purposes: _Optional[_Iterable[str]] = ..., covers_earlier_purposes: bool = ..., allow_shrink: bool = ...) -> None: ...
 
 class ImportEntriesResponse(_message.Message):
     __slots__ = ("report", "is_first_baseline")
@@ -448,7 +445,7 @@ class ImportEntriesResponse(_message.Message):
     IS_FIRST_BASELINE_FIELD_NUMBER: _ClassVar[int]
     report: ImportOptOutsResponse
     is_first_baseline: bool
-    def __init__(self, report: _Optional[_Union[ImportOptOutsResponse, _Mapping]] = ..., is_first_baseline: _Optional[bool] = ...) -> None: ...
+    def __init__(self, report: _Optional[_Union[ImportOptOutsResponse, _Mapping]] = ..., is_first_baseline: bool = ...) -> None: ...
 
 class ImportEntry(_message.Message):
     __slots__ = ("opt_out", "bounce")
@@ -486,7 +483,7 @@ class ImportRow(_message.Message):
     identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
     purposes: _containers.RepeatedScalarFieldContainer[str]
     expressed_at: _timestamp_pb2.Timestamp
-    def __init__(self, identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., expressed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class ImportOptOutsResponse(_message.Message):
     __slots__ = ("rows", "changed", "unchanged", "skipped", "refused", "refusals", "revision", "next_row", "gates_pending", "results", "kept_consent", "revoked_consent", "joined_accounts", "warnings")
@@ -518,7 +515,7 @@ class ImportOptOutsResponse(_message.Message):
     revoked_consent: int
     joined_accounts: int
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, rows: _Optional[int] = ..., changed: _Optional[int] = ..., unchanged: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[ImportRefusal, _Mapping]]] = ..., revision: _Optional[int] = ..., next_row: _Optional[int] = ..., gates_pending: _Optional[bool] = ..., results: _Optional[_Iterable[_Union[ImportRowResult, _Mapping]]] = ..., kept_consent: _Optional[int] = ..., revoked_consent: _Optional[int] = ..., joined_accounts: _Optional[int] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    def __init__(self, rows: _Optional[int] = ..., changed: _Optional[int] = ..., unchanged: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[ImportRefusal, _Mapping]]] = ..., revision: _Optional[int] = ..., next_row: _Optional[int] = ..., gates_pending: bool = ..., results: _Optional[_Iterable[_Union[ImportRowResult, _Mapping]]] = ..., kept_consent: _Optional[int] = ..., revoked_consent: _Optional[int] = ..., joined_accounts: _Optional[int] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class ImportRowResult(_message.Message):
     __slots__ = ("row", "changed", "kept_consent", "revoked_consent", "joined_accounts")
@@ -532,7 +529,7 @@ class ImportRowResult(_message.Message):
     kept_consent: bool
     revoked_consent: bool
     joined_accounts: bool
-    def __init__(self, row: _Optional[int] = ..., changed: _Optional[bool] = ..., kept_consent: _Optional[bool] = ..., revoked_consent: _Optional[bool] = ..., joined_accounts: _Optional[bool] = ...) -> None: ...
+    def __init__(self, row: _Optional[int] = ..., changed: bool = ..., kept_consent: bool = ..., revoked_consent: bool = ..., joined_accounts: bool = ...) -> None: ...
 
 class ImportRefusal(_message.Message):
     __slots__ = ("row", "reason", "message")
@@ -558,7 +555,7 @@ class GetImportResponse(_message.Message):
     ACCEPTS_BOUNCES_FIELD_NUMBER: _ClassVar[int]
     next_row: int
     accepts_bounces: bool
-    def __init__(self, next_row: _Optional[int] = ..., accepts_bounces: _Optional[bool] = ...) -> None: ...
+    def __init__(self, next_row: _Optional[int] = ..., accepts_bounces: bool = ...) -> None: ...
 
 class ListImportsRequest(_message.Message):
     __slots__ = ("namespace",)
@@ -586,7 +583,7 @@ class ListedImport(_message.Message):
     began_at: _timestamp_pb2.Timestamp
     rows: int
     undone: bool
-    def __init__(self, import_id: _Optional[str] = ..., list: _Optional[str] = ..., principal: _Optional[str] = ..., began_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., rows: _Optional[int] = ..., undone: _Optional[bool] = ...) -> None: ...
+    def __init__(self, import_id: _Optional[str] = ..., list: _Optional[str] = ..., principal: _Optional[str] = ..., began_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., rows: _Optional[int] = ..., undone: bool = ...) -> None: ...
 
 class GetPreferencesRequest(_message.Message):
     __slots__ = ("namespace", "identifiers", "schema_version", "min_revision", "service", "linked", "region")
@@ -604,7 +601,7 @@ class GetPreferencesRequest(_message.Message):
     service: str
     linked: bool
     region: str
-    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., linked: _Optional[bool] = ..., region: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., linked: bool = ..., region: _Optional[str] = ...) -> None: ...
 
 class Preference(_message.Message):
     __slots__ = ("token", "type", "purpose", "change", "event_id", "revision", "received_at", "signalled", "valid_until", "unconfirmed", "list", "stated_at", "inherited", "bounce")
@@ -636,7 +633,7 @@ class Preference(_message.Message):
     stated_at: _timestamp_pb2.Timestamp
     inherited: bool
     bounce: bool
-    def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: _Optional[bool] = ..., valid_until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: _Optional[bool] = ..., list: _Optional[str] = ..., stated_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., inherited: _Optional[bool] = ..., bounce: _Optional[bool] = ...) -> None: ...
+    def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: bool = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., list: _Optional[str] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., inherited: bool = ..., bounce: bool = ...) -> None: ...
 
 class GetPreferencesResponse(_message.Message):
     __slots__ = ("preferences", "decisions", "revision", "last_revision", "linked", "warnings")
@@ -672,7 +669,7 @@ class ListEventsRequest(_message.Message):
     schema_version: int
     service: str
     linked: bool
-    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., page_size: _Optional[int] = ..., before_revision: _Optional[int] = ..., min_revision: _Optional[int] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ..., linked: _Optional[bool] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., page_size: _Optional[int] = ..., before_revision: _Optional[int] = ..., min_revision: _Optional[int] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ..., linked: bool = ...) -> None: ...
 
 class ListEventsResponse(_message.Message):
     __slots__ = ("events", "next_before_revision", "revision", "linked", "warnings")
@@ -730,7 +727,7 @@ class CreatePageLinkRequest(_message.Message):
     identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
     minutes: int
     for_site: bool
-    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., minutes: _Optional[int] = ..., for_site: _Optional[bool] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., minutes: _Optional[int] = ..., for_site: bool = ...) -> None: ...
 
 class CreatePageLinkResponse(_message.Message):
     __slots__ = ("path", "expires_at", "warnings")
@@ -740,7 +737,7 @@ class CreatePageLinkResponse(_message.Message):
     path: str
     expires_at: _timestamp_pb2.Timestamp
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, path: _Optional[str] = ..., expires_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    def __init__(self, path: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class ErasePersonRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "linked", "related_namespaces", "preview", "scope", "several_accounts", "whole_person")
@@ -762,7 +759,7 @@ class ErasePersonRequest(_message.Message):
     scope: str
     several_accounts: bool
     whole_person: bool
-    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: _Optional[bool] = ..., related_namespaces: _Optional[bool] = ..., preview: _Optional[bool] = ..., scope: _Optional[str] = ..., several_accounts: _Optional[bool] = ..., whole_person: _Optional[bool] = ...) -> None: ...
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: bool = ..., related_namespaces: bool = ..., preview: bool = ..., scope: _Optional[str] = ..., several_accounts: bool = ..., whole_person: bool = ...) -> None: ...
 
 class ErasePersonResponse(_message.Message):
     __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces", "needs_several_accounts", "opted_out_devices", "whole_person")
@@ -796,4 +793,4 @@ class ErasePersonResponse(_message.Message):
     needs_several_accounts: bool
     opted_out_devices: int
     whole_person: bool
-    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ..., needs_several_accounts: _Optional[bool] = ..., opted_out_devices: _Optional[int] = ..., whole_person: _Optional[bool] = ...) -> None: ...
+    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ..., needs_several_accounts: bool = ..., opted_out_devices: _Optional[int] = ..., whole_person: bool = ...) -> None: ...

@@ -1,12 +1,9 @@
-import datetime
-
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -287,7 +284,7 @@ class IdentifierMistake(_message.Message):
     warning: IdentifierWarning
     calls: int
     last_seen: _timestamp_pb2.Timestamp
-    def __init__(self, namespace: _Optional[str] = ..., service: _Optional[str] = ..., warning: _Optional[_Union[IdentifierWarning, _Mapping]] = ..., calls: _Optional[int] = ..., last_seen: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., service: _Optional[str] = ..., warning: _Optional[_Union[IdentifierWarning, _Mapping]] = ..., calls: _Optional[int] = ..., last_seen: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class EventToken(_message.Message):
     __slots__ = ("type", "token", "previous_revision")
@@ -387,7 +384,7 @@ class Event(_message.Message):
     derivation: Derivation
     bounce: bool
     is_backdated: bool
-    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: _Optional[bool] = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ..., derivation: _Optional[_Union[Derivation, str]] = ..., bounce: _Optional[bool] = ..., is_backdated: _Optional[bool] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ..., derivation: _Optional[_Union[Derivation, str]] = ..., bounce: bool = ..., is_backdated: bool = ...) -> None: ...
 
 class Erasure(_message.Message):
     __slots__ = ("is_first", "counts", "other_identifiers")
@@ -397,7 +394,7 @@ class Erasure(_message.Message):
     is_first: bool
     counts: ErasedEventCounts
     other_identifiers: int
-    def __init__(self, is_first: _Optional[bool] = ..., counts: _Optional[_Union[ErasedEventCounts, _Mapping]] = ..., other_identifiers: _Optional[int] = ...) -> None: ...
+    def __init__(self, is_first: bool = ..., counts: _Optional[_Union[ErasedEventCounts, _Mapping]] = ..., other_identifiers: _Optional[int] = ...) -> None: ...
 
 class ErasedEventCounts(_message.Message):
     __slots__ = ("removed", "kept")
@@ -427,7 +424,7 @@ class OverrideTerms(_message.Message):
     subject: EventToken
     reason: str
     expires_at: _timestamp_pb2.Timestamp
-    def __init__(self, services: _Optional[_Iterable[str]] = ..., subject: _Optional[_Union[EventToken, _Mapping]] = ..., reason: _Optional[str] = ..., expires_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, services: _Optional[_Iterable[str]] = ..., subject: _Optional[_Union[EventToken, _Mapping]] = ..., reason: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class PurposeRule(_message.Message):
     __slots__ = ("default_deny", "essential", "removed", "description", "also_denied_by", "denied_in", "allowed_in", "consent_text", "deciding_type")
@@ -449,7 +446,7 @@ class PurposeRule(_message.Message):
     allowed_in: _containers.RepeatedScalarFieldContainer[str]
     consent_text: str
     deciding_type: str
-    def __init__(self, default_deny: _Optional[bool] = ..., essential: _Optional[bool] = ..., removed: _Optional[bool] = ..., description: _Optional[str] = ..., also_denied_by: _Optional[_Iterable[str]] = ..., denied_in: _Optional[_Iterable[str]] = ..., allowed_in: _Optional[_Iterable[str]] = ..., consent_text: _Optional[str] = ..., deciding_type: _Optional[str] = ...) -> None: ...
+    def __init__(self, default_deny: bool = ..., essential: bool = ..., removed: bool = ..., description: _Optional[str] = ..., also_denied_by: _Optional[_Iterable[str]] = ..., denied_in: _Optional[_Iterable[str]] = ..., allowed_in: _Optional[_Iterable[str]] = ..., consent_text: _Optional[str] = ..., deciding_type: _Optional[str] = ...) -> None: ...
 
 class Restored(_message.Message):
     __slots__ = ("cluster_id", "former_cluster_id", "until_revision")
@@ -473,7 +470,7 @@ class PurposeDecision(_message.Message):
     reason: Reason
     event_id: str
     ask_again_at: _timestamp_pb2.Timestamp
-    def __init__(self, purpose: _Optional[str] = ..., decision: _Optional[_Union[Decision, str]] = ..., reason: _Optional[_Union[Reason, str]] = ..., event_id: _Optional[str] = ..., ask_again_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, purpose: _Optional[str] = ..., decision: _Optional[_Union[Decision, str]] = ..., reason: _Optional[_Union[Reason, str]] = ..., event_id: _Optional[str] = ..., ask_again_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class LinkedIdentifiers(_message.Message):
     __slots__ = ("tokens",)
@@ -559,7 +556,7 @@ class Violations(_message.Message):
     first_at: _timestamp_pb2.Timestamp
     last_at: _timestamp_pb2.Timestamp
     samples: _containers.RepeatedCompositeFieldContainer[ViolationSample]
-    def __init__(self, service: _Optional[str] = ..., kind: _Optional[_Union[ViolationKind, str]] = ..., count: _Optional[int] = ..., first_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., last_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., samples: _Optional[_Iterable[_Union[ViolationSample, _Mapping]]] = ...) -> None: ...
+    def __init__(self, service: _Optional[str] = ..., kind: _Optional[_Union[ViolationKind, str]] = ..., count: _Optional[int] = ..., first_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., last_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., samples: _Optional[_Iterable[_Union[ViolationSample, _Mapping]]] = ...) -> None: ...
 
 class ViolationSample(_message.Message):
     __slots__ = ("type", "token", "processed_at", "opt_out_event_id")
@@ -571,7 +568,7 @@ class ViolationSample(_message.Message):
     token: str
     processed_at: _timestamp_pb2.Timestamp
     opt_out_event_id: str
-    def __init__(self, type: _Optional[str] = ..., token: _Optional[str] = ..., processed_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., opt_out_event_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, type: _Optional[str] = ..., token: _Optional[str] = ..., processed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., opt_out_event_id: _Optional[str] = ...) -> None: ...
 
 class ServiceCount(_message.Message):
     __slots__ = ("service", "count")

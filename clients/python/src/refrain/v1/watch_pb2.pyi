@@ -1,12 +1,9 @@
-import datetime
-
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from refrain.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -28,7 +25,7 @@ class WatchRequest(_message.Message):
     tokens: _containers.RepeatedScalarFieldContainer[str]
     schema_version: int
     service: str
-    def __init__(self, from_revision: _Optional[int] = ..., snapshot: _Optional[bool] = ..., namespaces: _Optional[_Iterable[str]] = ..., purposes: _Optional[_Iterable[str]] = ..., heartbeat_interval_ms: _Optional[int] = ..., tokens: _Optional[_Iterable[str]] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ...) -> None: ...
+    def __init__(self, from_revision: _Optional[int] = ..., snapshot: bool = ..., namespaces: _Optional[_Iterable[str]] = ..., purposes: _Optional[_Iterable[str]] = ..., heartbeat_interval_ms: _Optional[int] = ..., tokens: _Optional[_Iterable[str]] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ...) -> None: ...
 
 class WatchResponse(_message.Message):
     __slots__ = ("event", "heartbeat", "standing", "synced")
@@ -48,7 +45,7 @@ class Heartbeat(_message.Message):
     SENT_AT_FIELD_NUMBER: _ClassVar[int]
     revision: int
     sent_at: _timestamp_pb2.Timestamp
-    def __init__(self, revision: _Optional[int] = ..., sent_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    def __init__(self, revision: _Optional[int] = ..., sent_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class Standing(_message.Message):
     __slots__ = ("namespace", "token", "purpose", "change", "event_id", "revision", "signalled", "list", "received_at", "stated_at", "opted_out_at", "valid_until", "unconfirmed", "inherited", "ended", "denies", "allows", "bounce")
@@ -88,7 +85,7 @@ class Standing(_message.Message):
     denies: _containers.RepeatedScalarFieldContainer[str]
     allows: _containers.RepeatedScalarFieldContainer[str]
     bounce: bool
-    def __init__(self, namespace: _Optional[str] = ..., token: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., signalled: _Optional[bool] = ..., list: _Optional[str] = ..., received_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., stated_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., opted_out_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: _Optional[bool] = ..., inherited: _Optional[bool] = ..., ended: _Optional[bool] = ..., denies: _Optional[_Iterable[str]] = ..., allows: _Optional[_Iterable[str]] = ..., bounce: _Optional[bool] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., token: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., signalled: bool = ..., list: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., opted_out_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., inherited: bool = ..., ended: bool = ..., denies: _Optional[_Iterable[str]] = ..., allows: _Optional[_Iterable[str]] = ..., bounce: bool = ...) -> None: ...
 
 class Synced(_message.Message):
     __slots__ = ("revision",)
