@@ -151,14 +151,15 @@ impl<'a> Check<'a> {
         denials.filter(|denial| denial.choice.kind != ChoiceKind::OptIn).collect()
     }
 
-    /// Returns the denial to report: the newest wish, or else a bounce. Among equals, it is one
-    /// that the denied identifier has itself.
+    /// Returns the denial to report: the newest wish, or else an account's ended consent, or else a
+    /// bounce. Among equals, it is one that the denied identifier has itself.
     pub fn weightiest(denials: impl IntoIterator<Item = Denial<'a>>) -> Option<Denial<'a>> {
         denials.into_iter().max_by_key(|Denial { choice, holder, denied, purpose, .. }| {
             let is_own = holder == denied && choice.origin == Origin::Here;
             let is_exact = choice.purpose() == *purpose;
             (
                 choice.kind != ChoiceKind::Bounce,
+                !choice.is_from_account(),
                 choice.at,
                 is_own,
                 is_exact,

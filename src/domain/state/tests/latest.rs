@@ -81,6 +81,17 @@ fn upgraded_household_stays_joined_and_each_member_opts_in_alone() {
 }
 
 #[test]
+fn stop_reaches_both_users_of_a_number_after_an_upgraded_household_is_separated() {
+    let mut family = Family::at_level(19);
+    assert!(family.link("solo", ADA) && family.link("solo", BOB));
+    family.upgrade();
+    family.separate("solo", ADA);
+    assert!(family.link("solo", BOB));
+    family.set(OptOut, "solo", NUMBER, "marketing");
+    assert_eq!(["ada@", "bob@"].map(|who| family.denied(who)), ["solo"; 2]);
+}
+
+#[test]
 fn upgraded_device_follows_its_owner_and_passes_nothing_back() {
     let mut family = Family::at_level(19);
     assert!(family.link("solo", "ada d:tv") && family.link("solo", "bob d:tv"));
@@ -329,6 +340,18 @@ fn crowd_of_six_frees_only_those_with_their_own_consent() {
     assert_eq!(["c5", "c4", "office@"].map(|who| family.denied(who)), ["", "solo", "solo"]);
     family.mark("solo", "office@", Mark::Personal);
     assert_eq!(family.denied("c1 own@"), "solo");
+}
+
+#[test]
+fn opt_out_that_names_a_crowd_and_a_number_reaches_the_user_of_the_number() {
+    let mut family = Family::new();
+    for n in 0..=limits::CROWD {
+        assert!(family.link("solo", &format!("till c{n}@")));
+    }
+    family.opt_in("solo", ADA, 0);
+    family.set(OptOut, "solo", &format!("till {NUMBER}"), "marketing");
+    assert_eq!([ADA, "ada@"].map(|who| family.denied(who)), ["solo"; 2]);
+    family.assert_reproducible();
 }
 
 #[test]

@@ -1,11 +1,13 @@
 //! Determines the tokens that an erasure covers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sha2::{Digest as _, Sha256};
 
 use super::whole_person::WholePerson;
-use crate::state::preferences::people::{graph::Graph, links::Identifier};
+use crate::state::preferences::people::{
+    graph::Graph, links::Identifier, search::Depth, web::Starts,
+};
 use crate::state::preferences::store::record::{Key, Layer, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{
@@ -39,7 +41,7 @@ impl State {
             let id = self.namespaces.id(namespace)?;
             scope.push((namespace.clone(), self.covered_tokens(id, named, erase.linked)));
         }
-        if self.is_in_family(self.namespaces.id(&erase.namespace)?) {
+        if self.is_in_family(self.namespaces.id(&erase.namespace)?) || self.follows_webs(erase) {
             self.add_family(erase, &mut scope)?;
         }
         if erase.whole_person {
@@ -113,13 +115,24 @@ impl State {
             return Vec::new();
         }
         let children = graph.namespaces[1..].iter().filter_map(|&child| {
-            let mut members = graph.named.clone();
-            if erase.linked {
-                members = graph.linked_to(self, Some(parent), &members);
-                members = graph.linked_to(self, Some(child), &members);
-            }
             let mut tokens = Vec::new();
-            self.add_members(child, &graph, &members, &mut tokens);
+            if self.follows_webs(erase) {
+                let linked = self.erased_with(erase, &erase.children, &[parent, child]);
+                let graph = Graph::new(
+                    self,
+                    parent,
+                    &erase.tokens,
+                    &[&erase.children[..], &linked].concat(),
+                );
+                self.add_members(child, &graph, &graph.named, &mut tokens);
+            } else {
+                let mut members = graph.named.clone();
+                if erase.linked {
+                    members = graph.linked_to(self, Some(parent), &members);
+                    members = graph.linked_to(self, Some(child), &members);
+                }
+                self.add_members(child, &graph, &members, &mut tokens);
+            }
             Some((self.namespaces.name(child)?.clone(), tokens))
         });
         children.collect()
@@ -134,9 +147,16 @@ impl State {
         let id = self.namespaces.id(&erase.namespace)?;
         let mut named = erase.tokens.clone();
         named.retain(|subject| subject.role != TokenRole::Ambiguous);
-        let graph =
-            Graph::new(self, id, &named, &[&erase.related[..], scope].concat()).with_ties(self);
-        let members = if erase.linked {
+        let mut starts = [&erase.related[..], scope].concat();
+        if self.follows_webs(erase) {
+            let viewers = scope.iter().map(|(name, _)| self.namespaces.id(name));
+            let viewers = viewers.collect::<Result<Vec<_>, _>>()?;
+            starts.extend(self.erased_with(erase, &erase.related, &viewers));
+        }
+        let graph = Graph::new(self, id, &named, &starts).with_ties(self);
+        let members = if self.follows_webs(erase) {
+            BTreeSet::from_iter(graph.named.iter().copied()).into_iter().collect()
+        } else if erase.linked {
             graph.linked_to(self, erase.related.is_empty().then_some(id), &graph.named)
         } else {
             graph.named.clone()
@@ -145,6 +165,40 @@ impl State {
             self.add_person(self.namespaces.id(name)?, &graph, &members, tokens);
         }
         Ok(())
+    }
+
+    fn follows_webs(&self, erase: &ErasePerson) -> bool {
+        erase.linked && self.supports(Feature::LatestWish)
+    }
+
+    /// Returns the tokens that any of the `viewers` counts as the erased person's. `relatives` has
+    /// the request's tokens in other namespaces.
+    fn erased_with(
+        &self,
+        erase: &ErasePerson,
+        relatives: &TokensByNamespace,
+        viewers: &[NamespaceId],
+    ) -> TokensByNamespace {
+        let mut starts = Starts::new();
+        let relatives = relatives.iter().map(|(name, tokens)| (name, tokens));
+        for (name, tokens) in [(&erase.namespace, &erase.tokens)].into_iter().chain(relatives) {
+            let Ok(id) = self.namespaces.id(name) else { continue };
+            for subject in tokens.iter().filter(|one| one.role != TokenRole::Ambiguous) {
+                starts.push((id, vec![subject.without_parent()]));
+                let parent = self.namespaces.parent(id);
+                starts.extend(parent.and_then(|id| Some((id, vec![subject.in_parent(id.0)?]))));
+            }
+        }
+        let mut found = Vec::new();
+        for &viewer in viewers {
+            let web = self.web_around(viewer, &starts, Depth::Write);
+            let own = web.named.iter().flat_map(|named| web.erased_with(*named));
+            for one in own.flat_map(|id| web.spellings_of(id)) {
+                let name = self.namespaces.name(one.namespace).cloned();
+                found.extend(name.map(|name| (name, vec![one.subject.without_parent()])));
+            }
+        }
+        found
     }
 
     /// Adds all tokens under which a namespace could store the members of a person.

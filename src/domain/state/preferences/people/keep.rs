@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::slice::from_ref;
 
-use super::derived::{Derived, Source};
+use super::derived::{Derived, Source, Topic};
 use super::search::Depth;
 use super::web::{Starts, Web};
 use crate::decision::{Author, Check, Choice, ChoiceKind, Id, Origin};
 use crate::registry::PurposeId;
-
+use crate::state::preferences::Statement;
 use crate::state::{Key, State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, IdentifierType, Millis, Rejection, SubjectToken, Token};
 
@@ -18,6 +18,29 @@ fn opt_outs(check: Check<'_>, purpose: PurposeId) -> Vec<&Choice> {
     denials.filter(|one| one.kind == ChoiceKind::OptOut).collect()
 }
 
+/// The properties that decide whom an opt-out reaches, and which opt-ins revoke it.
+struct Standing {
+    at: Millis,
+    purpose: PurposeId,
+    is_part: bool,
+    is_anonymous: bool,
+}
+
+impl Standing {
+    fn of(kept: &Source) -> Self {
+        let Topic { purpose, is_part, .. } = kept.topic;
+        Self { at: kept.time(), purpose, is_part, is_anonymous: kept.from_parent }
+    }
+
+    /// Returns whether this opt-out, which covers the purpose of `kept`, denies whenever that does.
+    fn outlasts(&self, kept: &Source) -> bool {
+        let kept = Self::of(kept);
+        self.at > kept.at
+            && (self.is_anonymous || !kept.is_anonymous)
+            && (kept.is_part || !self.is_part && self.purpose == kept.purpose)
+    }
+}
+
 impl State {
     /// Adds the opt-outs that an identifier of this state's `web` loses in the state `after`.
     fn lost_opt_outs(&self, after: &Self, web: &Web, id: Id, changes: &mut Derived) {
@@ -25,8 +48,16 @@ impl State {
         let before = web.check(self, from_ref(&id), after.log_time);
         let purposes = web.turning_points(self);
         let has_left = self.namespaces.parent(namespace) != after.namespaces.parent(namespace);
-        for token in web.tokens(self, id) {
-            if has_left && self.shared_token(namespace, &token) == Some(token.token) {
+        let tokens = web.tokens(self, id);
+        let has_opted_in = tokens.iter().any(|one| {
+            after.records.get(&Key::new(namespace, one.token)).iter().any(Statement::opts_in)
+        });
+        let is_forgotten = |at| {
+            !has_opted_in
+                && tokens.iter().any(|one| after.is_forgotten_since(namespace, one.token, at))
+        };
+        for token in &tokens {
+            if has_left && self.shared_token(namespace, token) == Some(token.token) {
                 continue;
             }
             let token = after.extended(namespace, token.without_parent());
@@ -35,16 +66,17 @@ impl State {
             let mut kept: Vec<Source> = Vec::new();
             for &purpose in &purposes {
                 let mut earlier = opt_outs(before, purpose);
-                earlier.retain(|one| !after.is_forgotten_since(namespace, token.token, one.at));
+                earlier.retain(|one| !is_forgotten(one.at));
                 earlier.sort_by_key(|one| Reverse((one.at, one.record.revision())));
                 for lost in earlier {
                     for part in self.wholly_denied(before, lost, purpose, &purposes) {
+                        let new = self.kept_from(before, namespace, lost, part);
                         let is_kept = kept.iter().any(|one| {
                             self.registry.covers(one.topic.purpose, part)
-                                && self.outlasts((one.time(), one.topic.purpose), lost)
+                                && (one.time() == lost.at || Standing::of(one).outlasts(&new))
                         });
-                        if !is_kept && !after.still_has(&now, token.token, lost, part) {
-                            kept.push(self.kept_from(before, namespace, lost, part));
+                        if !is_kept && !after.still_has(&now, token.token, lost, &new) {
+                            kept.push(new);
                         }
                     }
                 }
@@ -55,23 +87,25 @@ impl State {
         }
     }
 
-    /// Returns whether every opt-in that revokes an opt-out of this date and purpose revokes
-    /// `lost`.
-    fn outlasts(&self, (at, purpose): (Millis, PurposeId), lost: &Choice) -> bool {
-        at == lost.at || at > lost.at && self.registry.covers(lost.purpose(), purpose)
-    }
-
-    /// Returns whether the web's token is denied by `lost`, or has a newer opt-out for good.
-    fn still_has(&self, web: &Web, token: Token, lost: &Choice, purpose: PurposeId) -> bool {
-        let is_lasting = |one: &Choice| {
-            one.key == Key::new(web.namespace, token)
-                || one.origin == Origin::Parent
-                    && lost.origin != Origin::Here
-                    && self.namespaces.list_info(one.key.namespace()).is_none()
-                    && web.find(one.key.token()) == web.named.first().copied()
-        };
-        opt_outs(web.check(self, &web.named, self.log_time), purpose).into_iter().any(|one| {
-            (one.at == lost.at || is_lasting(one)) && self.outlasts((one.at, one.purpose()), lost)
+    /// Returns whether the web's token is still denied by `lost`, or has a newer opt-out that makes
+    /// its replacement needless.
+    fn still_has(&self, web: &Web, token: Token, lost: &Choice, new: &Source) -> bool {
+        let check = web.check(self, &web.named, self.log_time);
+        opt_outs(check, new.topic.purpose).into_iter().any(|one| {
+            // The parent's opt-in revokes only the parent's opt-outs.
+            if one.origin == Origin::Parent {
+                let is_own = self.namespaces.list_info(one.key.namespace()).is_none()
+                    && web.find(one.key.token()) == web.named.first().copied();
+                return lost.origin == Origin::Parent
+                    && (one.at == lost.at || is_own && one.at > lost.at);
+            }
+            let standing = Standing {
+                at: one.at,
+                purpose: one.purpose(),
+                is_part: one.record.is_part(),
+                is_anonymous: one.author == Author::Anonymous,
+            };
+            one.at == lost.at || one.key == Key::new(web.namespace, token) && standing.outlasts(new)
         })
     }
 

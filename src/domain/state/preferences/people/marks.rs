@@ -7,7 +7,7 @@ use crate::state::preferences::store::record::{Key, StoredMark};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
     Detail, Event, EventKind, IdentifierType, Mark, Namespace, Rejection, Revision, SubjectToken,
-    Unlink,
+    Unlink, limits,
 };
 
 impl State {
@@ -22,6 +22,16 @@ impl State {
     pub(crate) fn mark(&self, id: NamespaceId, identifier: &[SubjectToken]) -> Mark {
         let mut marks = self.own_and_parent_keys(id, identifier).map(|key| self.stored_mark(&key));
         marks.find(|mark| *mark != Mark::Personal).unwrap_or(Mark::Personal)
+    }
+
+    /// Applies rule 3 to one identifier.
+    pub(crate) fn is_crowd(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
+        let tied = identifier.iter().flat_map(|one| self.records.ties_of(one.token));
+        let links: usize = tied.map(|(_, tied)| tied.ties.len()).sum();
+        (links > limits::CROWD || self.is_in_family(id)) && {
+            let web = self.web(id, identifier);
+            web.people[web.named[0]].role == Role::Crowd
+        }
     }
 
     pub(crate) fn own_and_parent_keys(

@@ -217,6 +217,8 @@ impl<'a> View<'a> {
     /// one.
     fn misses(&self, purpose: PurposeId, opt_out: &Choice) -> bool {
         match self.notice_at(purpose).filter(|one| !one.is_lifted()) {
+            // More opt-ins revoke a part from before feature level 20 than its source.
+            Some(stored) if stored.is_part() && !self.denies(purpose) => true,
             Some(stored) if stored.stated_at() >= opt_out.at => stored.stated_at() > opt_out.at,
             Some(_) | None => !self.denies(purpose) || self.is_lifted(purpose),
         }

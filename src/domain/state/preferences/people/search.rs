@@ -37,7 +37,9 @@ pub struct Search<'s> {
     /// The number of spellings that have been read.
     read: usize,
     /// The mark of the identifier that is being read.
-    mark: Option<Mark>,
+    mark: Option<(Mark, Origin)>,
+    /// Whether any identifier has a mark.
+    has_mark: bool,
     consents: Vec<(Id, Key, Origin, Consent)>,
 }
 
@@ -62,6 +64,7 @@ impl<'s> Search<'s> {
             web,
             read: 0,
             mark: None,
+            has_mark: false,
             consents: Vec::new(),
         }
     }
@@ -92,6 +95,7 @@ impl<'s> Search<'s> {
         }
         self.web.people.find_persons();
         self.find_authors();
+        self.web.is_truncated |= self.depth == Depth::Notices && self.notices_may_disagree();
         let Self { state, mut web, .. } = self;
         let people = &mut web.people;
         if people.choices().any(|one| one.origin == Origin::Relative) {
@@ -101,6 +105,22 @@ impl<'s> Search<'s> {
             people.gpc_purposes = state.signal_settings(web.namespace);
         }
         web
+    }
+
+    /// Returns whether a check joins a child's token with the parent's, although their notices were
+    /// written separately, and an opt-in or a mark of one could affect the notices of the other.
+    fn notices_may_disagree(&self) -> bool {
+        let Self { web, state, .. } = self;
+        let is_unshared = |one: &Spelling| {
+            one.namespace != self.root
+                && self.records.of_token(one.subject.token).next().is_some()
+                && state
+                    .pointer(one.namespace, one.subject.token, PointerKind::ParentToken)
+                    .is_none()
+        };
+        let has_opt_in = || web.people.choices().any(|one| one.kind == ChoiceKind::OptIn);
+        (self.has_mark || (web.named.len() > 1 || !web.notices.is_empty()) && has_opt_in())
+            && web.spellings.iter().any(is_unshared)
     }
 
     /// Returns the identifier with these tokens, after reading all of its spellings.
@@ -127,8 +147,8 @@ impl<'s> Search<'s> {
         for one in tokens {
             self.spell(id, one, namespace, trust(one));
         }
-        self.mark =
-            (tokens[0].identifier_type == IdentifierType::PLACEHOLDER).then_some(Mark::Placeholder);
+        let is_placeholder = tokens[0].identifier_type == IdentifierType::PLACEHOLDER;
+        self.mark = is_placeholder.then_some((Mark::Placeholder, Origin::Here));
         let first_edge = self.web.edges.len();
         while self.read < self.web.spellings.len() {
             self.read_spelling(self.read, is_sent);
@@ -186,7 +206,7 @@ impl<'s> Search<'s> {
             fan_out = counts.max().unwrap_or(0);
         }
         let is_personal = state.is_personal(web.namespace, &identifier.identifier_type);
-        identifier.role = match Role::of(is_personal, self.mark, fan_out) {
+        identifier.role = match Role::of(is_personal, self.mark.map(|(mark, _)| mark), fan_out) {
             // Without links, anybody could be using it.
             Role::Attached if self.depth == Depth::Notices => Role::Shared,
             role => role,
@@ -228,16 +248,17 @@ impl<'s> Search<'s> {
                     Record::Mark(mark)
                         if origin != Origin::Relative && trust > Trust::Ambiguous =>
                     {
-                        // The notices under the parent's token do not reflect an unshared mark.
-                        self.web.is_truncated |= self.depth == Depth::Notices
-                            && owner != self.root
-                            && self.state.pointer(owner, token, PointerKind::ParentToken).is_none();
-                        self.mark = [self.mark, Some(mark.mark())]
-                            .into_iter()
-                            .flatten()
-                            .max_by_key(|mark| {
-                                [Mark::Shared, Mark::Placeholder].iter().position(|m| m == mark)
-                            });
+                        self.has_mark = true;
+                        // The namespace's own restriction comes before its parent's.
+                        let rank = |(mark, origin): &(Mark, Origin)| {
+                            (
+                                *mark != Mark::Personal,
+                                *origin == Origin::Here,
+                                *mark == Mark::Placeholder,
+                            )
+                        };
+                        self.mark =
+                            [(mark.mark(), origin)].into_iter().chain(self.mark).max_by_key(rank);
                     }
                     Record::Pointer(pointer) => {
                         has_suffix |= pointer.kind == PointerKind::SuffixToken;

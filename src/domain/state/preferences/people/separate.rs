@@ -46,6 +46,10 @@ impl State {
             return Vec::new();
         };
         let mut tokens = self.connectors_in_ring(id, unlink);
+        if self.supports(Feature::LatestWish) {
+            // A number joins nobody, and the mark would keep a STOP from its users.
+            tokens.retain(|one| Kind::of(&one.identifier_type) != Kind::Phone);
+        }
         for address in self.common_addresses(id, unlink) {
             if tokens.iter().all(|one| one.token != address.token) {
                 tokens.push(address);

@@ -127,9 +127,13 @@ impl Search<'_> {
     }
 
     fn follow(&mut self, id: Id) {
+        // A write that shares a child's placeholder ends the links that relatives have given it.
+        if self.web.people[id].role == Role::Placeholder && self.depth != Depth::Write {
+            return;
+        }
         for index in 0..self.web.edges.len() {
             let Edge { from, ref to, namespace, .. } = self.web.edges[index];
-            if from != id || self.web.people[id].role == Role::Placeholder {
+            if from != id {
                 continue;
             }
             let tokens = [to.clone()];
@@ -163,10 +167,12 @@ impl Search<'_> {
                     break;
                 }
                 let choice = web.people[id].choices[index];
-                let is_same = |other: Id| {
-                    let mut others = web.people[other].choices.iter();
-                    web.people[other].is_personal()
-                        && others.any(|one| one.record.event_id() == choice.record.event_id())
+                // The search may not have followed the edge.
+                let has_same_event = |edge: &Edge| {
+                    let mut others =
+                        self.records.of_token(edge.to.token).flat_map(|(_, all)| all.iter());
+                    !matches!(edge.kind, Kind::Phone | Kind::Device)
+                        && others.any(|one| one.event_id() == choice.record.event_id())
                 };
                 let in_ring = web.edges_of(id).filter(|edge| edge.revision.is_none());
                 let in_ring = in_ring
@@ -176,7 +182,7 @@ impl Search<'_> {
                     ChoiceKind::OptOut
                         if choice.record.companions().is_none()
                             && !choice.record.is_notice()
-                            && !web.people.linked(id).any(is_same) =>
+                            && !web.edges_of(id).any(has_same_event) =>
                     {
                         Author::Anonymous
                     }

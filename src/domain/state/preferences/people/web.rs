@@ -140,11 +140,9 @@ impl Web {
                     && (state.child_tokens(here, token).all(|own| is_siblings(token, own))
                         || state.last_revision_at(here, &token) > 0)
         };
-        let used = self.spellings_of(id).filter(is_used);
-        let mut tokens: Vec<_> =
-            used.map(|one| state.extended(here, one.subject.without_parent())).collect();
-        tokens.sort_by_key(|one| one.role);
-        tokens
+        let mut used: Vec<_> = self.spellings_of(id).filter(is_used).collect();
+        used.sort_by_key(|one| (one.subject.role, one.namespace != here));
+        used.iter().map(|one| state.extended(here, one.subject.without_parent())).collect()
     }
 
     /// Returns the identifiers of a person, followed by the attached ones that are `wanted`. An
@@ -159,6 +157,17 @@ impl Web {
         let attached = people.attached(member).into_iter().filter(|one| wanted(*one));
         let others = people[member].person.iter().copied().chain(attached);
         [id].into_iter().chain(others.filter(|one| *one != id)).collect()
+    }
+
+    /// Returns an identifier's person, and the numbers and custom IDs that nobody else uses.
+    pub fn erased_with(&self, id: Id) -> Vec<Id> {
+        let mut all = self.person(id, |one| self.is_exclusive(one));
+        if self.is_exclusive(id) {
+            let has_no_user =
+                |one: &Id| self.is_exclusive(*one) && self.people.users(*one).is_empty();
+            all.extend(self.people.linked(id).filter(has_no_user));
+        }
+        all
     }
 
     /// Returns whether at most one person uses a number or a custom ID of a named person.

@@ -133,7 +133,7 @@ impl DatedStatement {
 }
 
 /// Exempts an opt-in from later changes of the consent text, whose dates are unknown.
-fn with_current_text(state: &State, opt_in: Statement) -> Statement {
+pub(super) fn with_current_text(state: &State, opt_in: Statement) -> Statement {
     let registry = &state.registry;
     let affected = registry
         .ids()

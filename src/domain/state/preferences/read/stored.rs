@@ -22,12 +22,13 @@ impl Web {
         if self.named.len() == 1 {
             return true;
         }
-        let alone = |id: &Id| {
-            let mut denials = Check { named: from_ref(id), ..check }.denials(purpose);
+        let newest = |mut denials: Vec<Denial<'_>>| {
             denials.retain(|denial| denial.choice.kind != ChoiceKind::Bounce);
             denials.iter().map(|denial| denial.choice.at).max()
         };
-        if self.named.iter().all(|id| alone(id).is_none()) {
+        let is_denied =
+            |id| newest(Check { named: from_ref(id), ..check }.denials(purpose)).is_some();
+        if !self.named.iter().any(is_denied) {
             // A link can extend a consent.
             let lacks_consent =
                 matches!(finding, Finding::DefaultDeny(_) | Finding::Unconfirmed(..));
@@ -47,7 +48,8 @@ impl Web {
                 let related = check.registry.also_denied_by(other).iter();
                 related.chain([&other]).any(|other| check.registry.overlap(*other, purpose))
             };
-            alone(id).is_some_and(|at| !opt_ins.any(|one| one.at >= at && overlaps(one.purpose())))
+            let denied_at = newest(Check { named: from_ref(id), ..check }.direct_denials(purpose));
+            denied_at.is_some_and(|at| !opt_ins.any(|one| one.at >= at && overlaps(one.purpose())))
         };
         // Any address or account could be a crowd, whose denial counts only without a person.
         let may_be_person =
@@ -59,7 +61,7 @@ impl Web {
         };
         matches!(finding, Finding::Denied(denial)
             if denial.choice.kind != ChoiceKind::Bounce && denial.purpose == purpose)
-            && (is_denied || check.denials(purpose).iter().any(is_final))
+            && (is_denied || check.direct_denials(purpose).iter().any(is_final))
     }
 }
 

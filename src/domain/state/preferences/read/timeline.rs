@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::periods::{Period, PeriodKind, PeriodQuery};
-use super::statements::{DatedStatement, DatedStatements, Holder};
+use super::statements::{DatedStatement, DatedStatements, Holder, with_current_text};
 use crate::decision::{Author, Check, Choice, ChoiceKind, Id, Origin};
 use crate::state::preferences::people::web::{Trust, Web};
-
 use crate::state::{Key, State};
 use crate::{Derivation, Event, EventId, Millis};
 
@@ -26,6 +25,10 @@ impl Holder {
         }
         holders
     }
+}
+
+fn is_wish_or_erasure(choice: &Choice) -> bool {
+    !matches!(choice.kind, ChoiceKind::Bounce | ChoiceKind::Unconfirmed)
 }
 
 /// Every statement that has ever counted in a web.
@@ -52,7 +55,7 @@ impl<'a> Timeline<'a> {
         for (id, identifier) in web.people.identifiers.iter().enumerate() {
             for choice in identifier.choices.iter() {
                 let is_entry = state.namespaces.list_info(choice.key.namespace()).is_some();
-                if is_entry || matches!(choice.kind, ChoiceKind::Bounce | ChoiceKind::Unconfirmed) {
+                if is_entry || !is_wish_or_erasure(choice) {
                     continue;
                 }
                 let event = timeline.event(choice.record.event_id());
@@ -101,7 +104,6 @@ impl<'a> Timeline<'a> {
         let author = match named.find(|other| *other != id && web.people[*other].is_personal()) {
             Some(other) => Author::Named(other),
             None if names_person => Author::Unknown,
-
             None => Author::Anonymous,
         };
         let kind = if record.opts_in() { ChoiceKind::OptIn } else { ChoiceKind::OptOut };
@@ -127,18 +129,21 @@ impl<'a> Timeline<'a> {
         let PeriodQuery { state, purpose, .. } = self.query;
         let mut people = self.web.people.clone();
         people.family_purposes = state.family_purposes(self.web.namespace);
-        let dates: BTreeSet<Millis> =
-            self.statements.iter().flat_map(|(.., one)| one.dates()).collect();
+        let stored = self.web.people.choices().filter(|one| is_wish_or_erasure(one));
+        let changes =
+            self.statements.iter().flat_map(|(.., one)| [Some(one.effective_at), one.until]);
+        let last_change = changes.flatten().chain(stored.map(|one| one.at)).max();
+        let dates = self.statements.iter().flat_map(|(.., one)| one.dates());
+        let dates: BTreeSet<Millis> = dates.chain(last_change).collect();
         let mut periods = Vec::new();
         let mut denying = Vec::new();
         // The last round has no opt-ins, and finds every opt-out that could have been in effect.
         for at in dates.into_iter().map(Some).chain([None]) {
             people.identifiers.iter_mut().for_each(|one| one.choices.retain(|_| false));
-            for (id, choice, dated) in &self.statements {
-                let was_real = choice.kind != ChoiceKind::OptIn && dated.until != Some(Millis(0));
-                if at.map_or(was_real, |at| dated.applies_at(at)) {
-                    people.identifiers[*id].choices.push(*choice);
-                }
+            let choices =
+                if at.is_some() && at >= last_change { self.stored() } else { self.at(at) };
+            for (id, choice) in choices {
+                people.identifiers[id].choices.push(choice);
             }
             let now = at.unwrap_or(Millis(0));
             let check = Check { people: &people, ..self.web.check(state, &self.web.named, now) };
@@ -159,6 +164,29 @@ impl<'a> Timeline<'a> {
         let all = self.statements.iter().map(|(.., dated)| *dated);
         let relevant = all.filter(|one| one.record.opts_in() || denying.contains(&one.record));
         (periods, relevant.collect())
+    }
+
+    /// Returns the statements that applied at a time, or else all opt-outs that ever did.
+    fn at(&self, at: Option<Millis>) -> Vec<(Id, Choice)> {
+        let applying = self.statements.iter().filter(|(_, choice, dated)| {
+            let was_real = choice.kind != ChoiceKind::OptIn && dated.until != Some(Millis(0));
+            at.map_or(was_real, |at| dated.applies_at(at))
+        });
+        applying.map(|(id, choice, _)| (*id, *choice)).collect()
+    }
+
+    /// Returns the statements that a check reads today. They apply from the last change on.
+    fn stored(&self) -> Vec<(Id, Choice)> {
+        let mut all = Vec::new();
+        for (id, identifier) in self.web.people.identifiers.iter().enumerate() {
+            for mut choice in identifier.choices.iter().copied().filter(is_wish_or_erasure) {
+                if choice.kind == ChoiceKind::OptIn {
+                    choice.record = with_current_text(self.query.state, choice.record);
+                }
+                all.push((id, choice));
+            }
+        }
+        all
     }
 
     /// Returns the event that has told an identifier of an opt-out, whose own would reveal a link.

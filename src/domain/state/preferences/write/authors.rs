@@ -3,8 +3,8 @@
 use super::fold::Update;
 use crate::decision::{Id, Kind, Role};
 use crate::state::preferences::people::web::{Edge, Web};
-use crate::state::preferences::store::record::{Companions, StatementKind};
-use crate::state::preferences::store::records::{Consent, Tied};
+use crate::state::preferences::store::record::Companions;
+use crate::state::preferences::store::records::{Consent, SubjectRecords, Tied};
 use crate::state::preferences::{Key, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{Event, Rejection, SubjectToken, limits};
@@ -29,12 +29,11 @@ impl State {
         }
         for end in ends.iter().filter(|end| !end.is_personal) {
             let holder = &end.tokens[0];
-            // Most devices and custom IDs never have a second user, or receive no message.
-            let is_tied = self.records.tied(&Key::new(id, holder.token)).is_some();
             for mut record in opt_ins.iter().copied() {
+                // Most devices and custom IDs never have a second user, or receive no message.
                 let deciding = self.registry.deciding_type(record.purpose());
                 if end.kind == Kind::Phone
-                    || is_tied
+                    || !is_anonymous
                         && (end.kind != Kind::Device || deciding == Some(&holder.identifier_type))
                 {
                     record.set_companions(Companions::beside(tokens, holder));
@@ -76,11 +75,10 @@ impl State {
                 || web.people[latest].role == Role::Attached && web.is_exclusive(latest);
             let Some(holder) = tokens.first().filter(|_| is_own) else { continue };
             for &record in opt_ins {
-                let stored = self.records.get(&Key::new(id, holder.token));
-                let asked = stored.iter().filter(|one| one.kind() == StatementKind::Unconfirmed);
+                let stored = tokens.iter().map(|one| self.records.get(&Key::new(id, one.token)));
                 let overlaps =
                     |one: &Statement| self.narrower(one.purpose(), record.purpose()).is_some();
-                if !asked.chain(stored.pending()).any(overlaps) {
+                if !stored.flat_map(SubjectRecords::awaited).any(overlaps) {
                     let author = account[0].token.bytes;
                     self.add_consent(id, holder, Consent { author, is_from_account: true, record });
                 }

@@ -86,11 +86,15 @@ impl State {
         id: NamespaceId,
         tokens: &[SubjectToken],
     ) -> SmallVec<Token, 4> {
+        let all = SubjectToken::identifiers(tokens);
+        if all.clone().count() < 2 {
+            return SmallVec::new();
+        }
         let is_personal = |one: &&[SubjectToken]| {
             self.main_type(id, one.iter()).is_some_and(|name| self.is_personal(id, name))
-                && self.mark(id, one) != Mark::Placeholder
+                && self.mark(id, one) == Mark::Personal
+                && !self.is_crowd(id, one)
         };
-        let all = SubjectToken::identifiers(tokens);
         let persons: SmallVec<_, 2> =
             all.clone().filter(is_personal).map(|one| one[0].token).collect();
         let others = all.filter(|one| persons.iter().any(|person| *person != one[0].token));
@@ -103,8 +107,12 @@ impl State {
             return None;
         }
         let tokens: Vec<_> = event.tokens.iter().map(|token| token.subject.clone()).collect();
+        let is_nobody = |one: &[SubjectToken]| {
+            self.supports(Feature::LatestWish)
+                && self.main_type(id, one.iter()).is_some_and(|name| !self.is_personal(id, name))
+        };
         let real = SubjectToken::identifiers(&tokens)
-            .filter(|one| self.mark(id, one) != Mark::Placeholder);
+            .filter(|one| self.mark(id, one) != Mark::Placeholder && !is_nobody(one));
         Some(real.flatten().cloned().collect())
     }
 
@@ -172,7 +180,8 @@ impl Records {
         }
     }
 
-    /// Stores an opt-out by its date. It stays anonymous once any opt-out of its purpose was.
+    /// Stores an opt-out by its date. It stays anonymous once any opt-out of its purpose was. Of
+    /// browser signals, only the first counts.
     fn put_opt_out(
         &mut self,
         registry: &Registry,
@@ -184,7 +193,10 @@ impl Records {
         let earlier = own.opt_outs(new.purpose(), new.is_signal());
         let earlier = earlier.filter(|old| old.layer() <= Layer::Separate && !old.is_notice());
         let earlier = Statement::newest(earlier);
-        let is_anonymous = is_anonymous || earlier.is_some_and(|old| old.is_anonymous());
+        let is_anonymous = match earlier {
+            Some(first) if new.is_signal() && first.companions().is_some() => first.is_anonymous(),
+            _ => is_anonymous || earlier.is_some_and(|old| old.is_anonymous()),
+        };
         let companions = if is_anonymous { Companions::NONE } else { Companions::ALL };
         new.set_companions(companions);
         if new.kind() != StatementKind::OptOut {
@@ -234,12 +246,23 @@ impl Records {
                     let is_kept = matches!(derivation, Derivation::Kept | Derivation::KeptPart);
                     // A shared number must not pass on what it has kept from one of its users.
                     if is_kept && naming.with_person.is_some() && !event.from_parent {
-                        record.set_companions(Companions::ALL);
+                        record.set_companions(Companions::KEPT);
                     }
                     self.put(key, record);
                 } else if update.applies(registry, own) {
                     let replaced = update.replaced(own);
                     let mut record = update.record(replaced, update.time(replaced));
+                    // A newer opt-in keeps its revision, which ties it to its request's opt-outs.
+                    if naming.with_person.is_some()
+                        && record.opts_in()
+                        && record.stated_at() > update.stated_at
+                        && replaced
+                            .is_some_and(|one| !registry.outdates(one.purpose(), one.revision()))
+                    {
+                        let trace = update.record(None, Millis(0));
+                        self.put(key, trace.with_kind(StatementKind::Outranked));
+                        continue;
+                    }
                     let stated = || self.get(&Key::new(owner, subject.token));
                     update.attribute_to_imports(&mut record, own, stated);
                     if let Some(named) = &naming.opt_in

@@ -34,7 +34,7 @@ impl State {
                         first.get_or_insert(record).revision() == record.revision()
                             && !self.is_denied(&web, purpose)
                     }
-                    StatementKind::OptOut | StatementKind::SignalOptOut
+                    StatementKind::OptOut
                         if !with_person.contains(&subject.token)
                             && !record.is_anonymous()
                             && Self::may_be_shared(&web, subject) =>
@@ -44,7 +44,11 @@ impl State {
                     StatementKind::OptOut
                         if !change.is_backdated && change.import_time().is_none() =>
                     {
+                        let own = self.records.get(&Key::new(change.namespace_id, subject.token));
                         !self.has_opted_in_since(&web, &record)
+                            && own.awaited().all(|one| {
+                                one.purpose() != purpose || one.kind() != StatementKind::Pending
+                            })
                     }
                     _ => true,
                 };

@@ -24,7 +24,7 @@ use proptest::test_runner::contextualize_config;
 use self::cluster::{Cluster, Query};
 use self::coverage::{Coverage, StepEffect};
 use self::model::Model;
-use self::steps::{Check, IDS, Id, Purpose, Region, SPACES, Step, history};
+use self::steps::{Action, Check, IDS, Id, Purpose, Region, SPACES, Step, history};
 use crate::{Decision, FEATURE_LEVEL, Reason};
 
 /// After each step but the last, one in this many checks is compared with the model.
@@ -131,6 +131,25 @@ fn seeds(full: u32) -> Range<u64> {
     first..first + u64::from(contextualize_config(super::cases(full)).cases)
 }
 
+/// Returns a history without one step, and without each of that step's identifiers.
+fn simpler(history: &[Step], index: usize) -> Vec<Vec<Step>> {
+    let Some((step, later)) = history.get(index..).and_then(<[_]>::split_first) else {
+        return Vec::new();
+    };
+    let mut steps = vec![Vec::new()];
+    if let Some((space, ids @ [_, _, ..], action)) = step.request() {
+        for dropped in 0..ids.len() {
+            let ids = [&ids[..dropped], &ids[dropped + 1..]].concat();
+            let request =
+                if matches!(step, Step::ByToken(..)) { Step::ByToken } else { Step::ByValue };
+            if ids.len() > 1 || !matches!(action, Action::Link) {
+                steps.push(vec![request(space, ids, action)]);
+            }
+        }
+    }
+    steps.iter().map(|step| [&history[..index], step, later].concat()).collect()
+}
+
 /// Asserts a property of random histories. Reports the first failures without their needless steps.
 fn assert_all(seeds: Range<u64>, mut property: impl FnMut(&[Step]) -> Result<(), String>) {
     let mut property = |history: &[Step]| {
@@ -142,11 +161,12 @@ fn assert_all(seeds: Range<u64>, mut property: impl FnMut(&[Step]) -> Result<(),
         let Err(mut difference) = property(&history) else {
             continue;
         };
-        for index in (0..history.len()).rev() {
-            let shorter = [&history[..index], &history[index + 1..]].concat();
-            if let Err(found) = property(&shorter) {
-                (history, difference) = (shorter, found);
-            }
+        for index in (0..history.len()).rev().cycle().take(2 * history.len()) {
+            let mut failing = simpler(&history, index).into_iter().filter_map(|simpler| {
+                let found = property(&simpler).err()?;
+                Some((simpler, found))
+            });
+            (history, difference) = failing.next().unwrap_or((history, difference));
         }
         let steps: Vec<_> = history.iter().map(|step| format!("{step:?}")).collect();
         println!("history {seed}: {difference}, after:\n{}\n", steps.join("\n"));

@@ -190,7 +190,10 @@ fn watcher_agrees(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
         for check in &checks {
             // No event can combine two tokens that the cluster does not know to belong together.
             let id = check.ids[0];
-            if model.is_unshared(check.space, id) && model.stores(check.space, id) {
+            let own = (Some(namespace(check.space)), token(check.space, id).token, check.purpose);
+            if model.is_unshared(check.space, id)
+                && (model.stores(check.space, id) || watcher.0.contains_key(&own))
+            {
                 continue;
             }
             let is_child = cluster.harness.state.parent(&namespace(check.space)).is_some();

@@ -1,6 +1,9 @@
 //! The safety properties of `docs/design/decisions.md`. The answers come from the real state. The
 //! model only recognizes the exceptions.
 
+use std::cmp::Ordering;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 
@@ -19,9 +22,11 @@ fn allows(reason: Reason) -> bool {
     decision(reason) == Decision::Allow
 }
 
-/// Returns a generator for the choices that a test makes about a history.
+/// Returns a generator for the choices that a test makes about a step or a history. It depends only
+/// on the last step, so that a failure survives the removal of others.
 fn rng_for(history: &[Step]) -> SmallRng {
-    SmallRng::seed_from_u64(history.len() as u64)
+    let text = format!("{:?}", history.last());
+    SmallRng::seed_from_u64(BuildHasherDefault::<DefaultHasher>::new().hash_one(text))
 }
 
 /// Returns a copy of a cluster after some steps, including those that it rejects.
@@ -52,9 +57,14 @@ fn may_end_denial(before: &Model, after: &Model, step: &Step, check: &Check) -> 
     // That can end an inference, or show that a number's opt-in was this person's.
     let lenient = before.lenient_reason(check);
     let corrects = changes_people && allows(lenient);
-    let changes_crowds = changes_people && after.crowds(check.space) != before.crowds(check.space);
+    let changes_crowds = match after.crowds(check.space).cmp(&before.crowds(check.space)) {
+        Ordering::Greater => links,
+        Ordering::Less => erases && check.ids.len() > 1,
+        Ordering::Equal => false,
+    };
     // An account's consent counts for its linked addresses and numbers.
-    let extends_consent = links && lenient == Reason::DefaultDeny;
+    let has_account = check.ids.iter().any(|id| id.kind() == Type::Account);
+    let extends_consent = links && has_account && lenient == Reason::DefaultDeny;
     // A kept opt-out must not deny an allowed child, so nothing is kept if all are allowed.
     let children = check.purpose.children();
     let was_allowed =
@@ -97,8 +107,8 @@ fn introduce(space: Space, ids: [Id; 2]) -> Vec<Step> {
 }
 
 /// Asserts that a mistake and its correction change no answer. `steps` receives a namespace and two
-/// identifiers, and returns a preparation, the mistake and the correction.
-fn assert_restored(steps: impl Fn(Space, [Id; 2], &mut SmallRng) -> [Step; 3]) {
+/// identifiers, and returns a preparation, and the mistake with its correction.
+fn assert_restored(steps: impl Fn(Space, [Id; 2], &mut SmallRng) -> (Vec<Step>, [Step; 2])) {
     let start = Cluster::at_level(FEATURE_LEVEL);
     assert_all(seeds(640), |history| {
         let mut rng = rng_for(history);
@@ -110,8 +120,8 @@ fn assert_restored(steps: impl Fn(Space, [Id; 2], &mut SmallRng) -> [Step; 3]) {
             let Some(&pair) = ids.first_chunk() else {
                 break;
             };
-            let [preparation, mistake @ ..] = steps(space, pair, &mut rng);
-            let prepared = play(&cluster, &[introduce(space, pair), vec![preparation]].concat());
+            let (preparation, mistake) = steps(space, pair, &mut rng);
+            let prepared = play(&cluster, &[introduce(space, pair), preparation].concat());
             let corrected = play(&prepared, &mistake);
             same_answers(&corrected, &play(&prepared, &[IDLE, IDLE]), &checks(history))
                 .map_err(|difference| format!("with {mistake:?}, {difference}"))?;
@@ -123,9 +133,10 @@ fn assert_restored(steps: impl Fn(Space, [Id; 2], &mut SmallRng) -> [Step; 3]) {
 #[test]
 fn unlink_restores_earlier_answers() {
     assert_restored(|space, ids, _| {
-        // An unlink removes all of an identifier's links, so it must not have others.
+        // An unlink removes all of an identifier's links, and the opt-ins that came through them.
+        let link = |other| Step::ByValue(space, vec![ids[0], other], Action::Link);
         let unlink = Step::ByValue(space, vec![ids[0]], UNLINK);
-        [unlink.clone(), Step::ByValue(space, ids.to_vec(), Action::Link), unlink]
+        (vec![link(Id::Stranger), unlink.clone()], [link(ids[1]), unlink])
     });
 }
 
@@ -138,7 +149,7 @@ fn undo_restores_earlier_answers() {
             if rng.random_bool(0.3) { (List::Partners, Some(Ago(9))) } else { (List::Crm, None) };
         let import = Action::Import(list, *purposes.choose(rng).unwrap(), ago);
         let ids = ids[..rng.random_range(1..=2)].to_vec();
-        [IDLE, Step::ByValue(space, ids, import), Step::Undo(0)]
+        (Vec::new(), [Step::ByValue(space, ids, import), Step::Undo(0)])
     });
 }
 
@@ -256,7 +267,6 @@ fn unrelated_write(model: &Model, ids: &[Id], rng: &mut SmallRng) -> Step {
 fn unrelated_write_changes_no_answer() {
     let start = Cluster::at_level(FEATURE_LEVEL);
     assert_all(seeds(640), |history| {
-        let mut rng = rng_for(history);
         let ids = named_ids(history);
         let mut model = Model::new();
         let mut busy = Vec::new();
@@ -264,6 +274,7 @@ fn unrelated_write_changes_no_answer() {
         for step in history {
             let _ = model.apply(step);
             let _ = model.apply(&IDLE);
+            let mut rng = rng_for(std::slice::from_ref(step));
             busy.extend([step.clone(), unrelated_write(&model, &ids, &mut rng)]);
             quiet.extend([step.clone(), IDLE]);
         }

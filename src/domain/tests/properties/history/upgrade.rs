@@ -83,17 +83,29 @@ fn loses_links(step: &Step) -> bool {
 /// Plays the steps that mean the same at level 19 and in the model, and then raises the level.
 fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), String> {
     let mut model = Model::new();
+    let mut detached = Vec::new();
     for step in history.iter().filter(|step| !loses_links(step)) {
+        // At level 19, what a child has kept becomes a copy again when it returns to the family.
+        match step {
+            Step::Detach(space) => detached.push(*space),
+            Step::Attach(space) if detached.contains(space) => continue,
+            _ => {}
+        }
         let (mut next_cluster, mut next_model) = (cluster.clone(), model.clone());
         let has_same_outcome = next_cluster.apply(step) == next_model.apply(step);
+        next_model.join_rings(false);
         // Links from before the raise make no crowd.
-        if has_same_outcome && SPACES.iter().all(|space| next_model.crowds(*space) == 0) {
+        let mut raised = next_model.clone();
+        raised.join_rings(true);
+        if has_same_outcome && SPACES.iter().all(|space| raised.crowds(*space) == 0) {
             (cluster, model) = (next_cluster, next_model);
         }
     }
     let mut denied = checks(history);
     denied.retain(|check| decision(cluster.reason(check)) == Decision::Deny);
     cluster.raise_level(FEATURE_LEVEL);
+    model.join_rings(true);
+    model.guess_authors();
     for check in denied {
         let expected = model.reason(&check);
         if decision(cluster.reason(&check)) == Decision::Allow

@@ -17,6 +17,8 @@ impl Companions {
     pub const EMAIL: Self = Self(2);
     const CUSTOM: Self = Self(4);
     pub const ALL: Self = Self(7);
+    /// The value of a kept opt-out that is not anonymous.
+    pub const KEPT: Self = Self(6);
 
     /// Returns the kind of one identifier, whose tokens can have the types of its aliases.
     pub fn of(identifier: &[SubjectToken]) -> Self {
@@ -55,7 +57,7 @@ impl Companions {
 
 impl Statement {
     /// Returns the companions of an opt-in from feature level 19, or of an opt-out from level 20.
-    /// An opt-out has all or none.
+    /// For an opt-out, they tell only whether it is anonymous.
     pub fn companions(&self) -> Option<Companions> {
         let bits = self.revision.get() >> REVISION_BITS;
         (bits & RECORDED != 0).then_some(Companions(bits & !RECORDED))

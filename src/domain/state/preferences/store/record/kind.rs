@@ -45,7 +45,7 @@ pub enum StatementKind {
     InheritedPart = 44,
     ReleasedPart = 45,
     KeptPart = 46,
-    /// An opt-out that arrived after a newer one of the same purpose.
+    /// A choice that arrived after a newer one of its kind and purpose. An opt-in has no date.
     Outranked = 47,
     /// A notice that a choice under another identifier allows the purpose.
     Lifted = 48,
@@ -68,7 +68,7 @@ pub enum Layer {
     Bounce,
     /// A double opt-in that was requested while the purpose was denied. It affects no decision.
     Pending,
-    /// The latest opt-out that is stored only as history.
+    /// The latest choice that is stored only as history.
     Outranked,
 }
 

@@ -42,15 +42,15 @@ pub(in crate::state::preferences::store) struct Slot {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {
-    Statement { layer: Layer, is_part: bool },
+    Statement { layer: Layer, is_part: bool, is_named: bool },
     Connector(PointerKind),
     Pointer(PointerKind),
     Mark,
 }
 
 impl From<Selector> for Slot {
-    fn from(Selector { purpose, is_signal, layer, is_part }: Selector) -> Self {
-        Self { purpose, is_signal, place: Place::Statement { layer, is_part } }
+    fn from(Selector { purpose, is_signal, layer, is_part, is_named }: Selector) -> Self {
+        Self { purpose, is_signal, place: Place::Statement { layer, is_part, is_named } }
     }
 }
 

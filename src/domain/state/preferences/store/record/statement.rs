@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{ImportRange, Layer, StatementKind, U48};
+use super::{Companions, ImportRange, Layer, StatementKind, U48};
 use crate::state::registry::ListInfo;
 use crate::{Change, Event, EventId, ListRef, Millis, Revision, registry::PurposeId};
 
@@ -13,11 +13,13 @@ pub struct Selector {
     pub is_signal: bool,
     pub layer: Layer,
     pub is_part: bool,
+    /// Whether it has [`Companions::KEPT`], so that it does not replace an anonymous opt-out.
+    pub is_named: bool,
 }
 
 impl Selector {
     pub(crate) fn stated(purpose: PurposeId) -> Self {
-        Self { purpose, is_signal: false, layer: Layer::Stated, is_part: false }
+        Self { purpose, is_signal: false, layer: Layer::Stated, is_part: false, is_named: false }
     }
 
     /// Selects a list's opt-out or bounce.
@@ -36,7 +38,7 @@ impl Selector {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Statement {
     pub(super) event_id: [u8; 16],
-    /// The revision, below the four bits of an opt-in's [`Companions`](super::Companions).
+    /// The revision, below the four bits of an opt-in's [`Companions`].
     pub(super) revision: U48,
     pub(super) stated_at: U48,
     /// The expiry of an opt-in, the imports of a list's entry, or the last repeat of any other
@@ -239,6 +241,7 @@ impl Statement {
             is_signal: self.is_signal(),
             layer: self.layer(),
             is_part: self.is_part(),
+            is_named: self.is_kept() && self.companions() == Some(Companions::KEPT),
         }
     }
 

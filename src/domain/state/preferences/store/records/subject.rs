@@ -107,6 +107,16 @@ impl<'a> SubjectRecords<'a> {
         })
     }
 
+    /// Returns the double opt-ins that deny, or that no choice of their purpose has followed.
+    pub fn awaited(self) -> impl Iterator<Item = &'a Statement> {
+        self.unconfirmed().filter(move |asked| {
+            let follows = |one: &Statement| {
+                !one.awaits_confirmation() && one.stated_at() >= asked.stated_at()
+            };
+            asked.layer() != Layer::Pending || !self.at(asked.purpose()).is_some_and(follows)
+        })
+    }
+
     fn with_inactive(self) -> impl Iterator<Item = &'a Statement> {
         self.packed()
             .filter_map(|record| if let Packed::Statement(one) = record { Some(one) } else { None })

@@ -42,7 +42,10 @@ impl View<'_> {
             }
         }
         denials.extend(whole.tokens.iter().flat_map(|token| whole.ended_consents(*token)));
-        match denials.iter().max_by_key(|one| (!one.kind.is_bounce(), one.at)) {
+        match denials
+            .iter()
+            .max_by_key(|one| (!one.kind.is_bounce(), one.kind != Kind::AccountOptIn, one.at))
+        {
             Some(newest) if newest.kind.is_bounce() => Reason::Bounced,
             Some(newest) if newest.kind.opts_in() => Reason::ConsentEnded,
             Some(_) => Reason::OptedOut,
@@ -75,7 +78,7 @@ impl<'a> Evaluation<'a> {
         blocks.collect()
     }
 
-    fn ended_consents(&self, token: Token) -> impl Iterator<Item = &'a Statement> {
+    pub(super) fn ended_consents(&self, token: Token) -> impl Iterator<Item = &'a Statement> {
         self.view.statements(token).filter(move |ended| {
             self.is_consent(ended)
                 && ended.purpose.covers(self.purpose)

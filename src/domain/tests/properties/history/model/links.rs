@@ -94,6 +94,15 @@ impl Model {
         self.links = links;
     }
 
+    /// Like [`Self::delete_links`], for the opt-ins that depend on a link to their author.
+    pub(super) fn cut_authors(&mut self, is_cut: impl Fn(Space, [Token; 2]) -> bool) {
+        let mut statements = std::mem::take(&mut self.statements);
+        statements.retain(|Statement { space, holder, author, .. }| {
+            author.is_none_or(|one| !is_cut(*space, [*holder, one].map(|end| self.resolve(end))))
+        });
+        self.statements = statements;
+    }
+
     /// Rule 8: removes links in the namespace and in its children.
     pub(super) fn unlink(&mut self, request: Request, keeps: bool, together: bool) -> Outcome {
         let before = self.clone();
@@ -105,8 +114,10 @@ impl Model {
                 && ends.iter().any(|end| named.contains(end))
                 && !(together && ends.into_iter().any(is_device))
         };
-        let mut links = named.iter().flat_map(|token| view.links(*token));
-        let has_link = links.any(|(_, link)| before.is_within(link.space(), request.space));
+        let has_link = before.links.iter().any(|link| {
+            before.is_within(link.space(), request.space)
+                && link.ends.iter().any(|end| named.contains(&before.resolve(*end)))
+        });
         let joins_all = |hub: Token| {
             let members = [view.person(hub), vec![hub]].concat();
             named.iter().all(|one| members.contains(one) || view.attached(&members).contains(one))
@@ -119,9 +130,7 @@ impl Model {
             is_affected(space, ends) && !(together && ends.iter().all(|end| named.contains(end)))
         };
         self.delete_links(is_cut);
-        for Statement { space, holder, authors, .. } in &mut self.statements {
-            authors.retain(|one| !is_cut(*space, [*holder, *one].map(|end| before.resolve(end))));
-        }
+        self.cut_authors(is_cut);
         if together {
             self.link(&before.without_placeholders(request), None);
             let people = named.iter().flat_map(|token| view.person(*token));

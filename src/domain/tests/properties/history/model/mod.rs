@@ -6,6 +6,7 @@
 mod checks;
 mod links;
 mod lists;
+mod migration;
 mod opt_outs;
 mod removals;
 mod statements;
@@ -37,7 +38,7 @@ enum Kind {
     /// An account's opt-in that counts for its address or number (rule 5).
     AccountOptIn,
     Unconfirmed,
-    /// An unconfirmed opt-in that does not deny, because an earlier preference still applies.
+    /// An unconfirmed opt-in of a denied purpose, for which an earlier preference still applies.
     Pending,
 }
 
@@ -77,16 +78,19 @@ struct Statement {
     until: Option<u64>,
     /// The accounts and addresses that the request named besides the holder, without placeholders.
     named: Vec<Token>,
-    /// Those of `named` that no unlink has separated from the holder since.
-    authors: Vec<Token>,
+    /// The identifier whose opt-in this is, as long as it is linked to the holder.
+    author: Option<Token>,
+    /// Whether this is the last opt-in of one author, which is stored beside the holder's last.
+    is_authored: bool,
     is_anonymous: bool,
 }
 
 impl Statement {
     /// Returns a statement that the cluster makes itself.
     fn new(space: Space, holder: Token, kind: Kind, purpose: Purpose, at: u64) -> Self {
-        let (named, authors) = (Vec::new(), Vec::new());
-        Self { space, holder, kind, purpose, at, until: None, named, authors, is_anonymous: false }
+        let (until, named, author) = (None, Vec::new(), None);
+        let (is_authored, is_anonymous) = (false, false);
+        Self { space, holder, kind, purpose, at, until, named, author, is_authored, is_anonymous }
     }
 
     /// Returns whether this opt-in is newer than another statement, and at least as specific.
@@ -192,11 +196,12 @@ impl Model {
         self.children.contains(&space) && !self.shared.contains(&Token { space, id })
     }
 
-    /// Returns whether a namespace has a statement or a link under its own token.
+    /// Returns whether a namespace has a statement, a link or a mark under its own token.
     pub fn stores(&self, space: Space, id: Id) -> bool {
         let token = Token { space, id };
         self.all_statements().any(|statement| statement.holder == token)
             || self.links.iter().any(|link| link.ends.contains(&token))
+            || self.marks.contains_key(&token)
     }
 
     fn all_statements(&self) -> impl Iterator<Item = &Statement> {

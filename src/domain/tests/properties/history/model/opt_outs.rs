@@ -74,9 +74,9 @@ impl<'a> Evaluation<'a> {
         for holder in self.view.attached(person).into_iter().filter(|one| self.passes_back(*one)) {
             found.extend(self.held_by(holder).filter(|opt_out| {
                 opt_out.is_anonymous
-                    && !self.revoking(holder, opt_out).any(|opt_in| {
-                        opt_in.is_anonymous || self.names_one_of(opt_in, holder, &speakers)
-                    })
+                    && !self
+                        .revoking(holder, opt_out)
+                        .any(|opt_in| opt_in.is_anonymous || self.names_one_of(opt_in, &speakers))
             }));
         }
         found
@@ -137,7 +137,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Rule 7d: returns the anonymous opt-outs of the attached identifiers beside another one.
-    fn of_neighbors(&self, token: Token) -> Vec<&'a Statement> {
+    pub fn of_neighbors(&self, token: Token) -> Vec<&'a Statement> {
         let mut found = Vec::new();
         for holder in self.view.neighbors(token) {
             if !self.view.is_personal(holder) && self.passes_back(holder) {
@@ -202,7 +202,7 @@ impl<'a> Evaluation<'a> {
             |user: &Vec<_>| self.people.contains(&user[0]) && !view.is_household(user);
         let mut speakers = self.people.clone();
         speakers.retain(|one| self.tokens.contains(one) || !view.is_household(&view.person(*one)));
-        self.names_one_of(opt_in, recipient, &speakers)
+        self.names_one_of(opt_in, &speakers)
             || opt_in.is_anonymous
                 && !view.is_crowd(recipient)
                 && !view.is_marked_shared(recipient)
@@ -210,15 +210,10 @@ impl<'a> Evaluation<'a> {
                 && view.users(recipient).iter().all(is_in_check)
     }
 
-    /// Returns whether an opt-in named one of the `people` who is still linked to its holder. An
-    /// address or account records no authors, even if it is a crowd or shared.
-    fn names_one_of(&self, opt_in: &Statement, holder: Token, people: &[Token]) -> bool {
-        let view = self.view;
-        self.is_lenient
-            || !holder.id.kind().is_personal()
-                && opt_in.authors.iter().map(|token| view.resolve(*token)).any(|token| {
-                    people.contains(&token) && view.neighbors(holder).any(|other| other == token)
-                })
+    /// Returns whether an opt-in is by one of the `people`. An address or account records only an
+    /// account that spoke for it, even if it is a crowd or shared.
+    fn names_one_of(&self, opt_in: &Statement, people: &[Token]) -> bool {
+        self.is_lenient || opt_in.author.is_some_and(|one| people.contains(&self.view.resolve(one)))
     }
 
     /// "Parent and child namespaces": returns an identifier's opt-outs that count here.

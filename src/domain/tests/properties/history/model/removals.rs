@@ -1,5 +1,7 @@
 //! Rule 8: erasures, departures and the opt-outs that they keep. See also `docs/design/erasure.md`.
 
+use std::cmp::Reverse;
+
 use super::super::steps::{IDS, Purpose, SPACES, Space, Type};
 use super::opt_outs::Evaluation;
 use super::view::View;
@@ -62,7 +64,14 @@ impl Model {
                 .flat_map(|&one| [view.resolve(one), Token { space: before.root(space), ..one }])
                 .collect();
             if linked {
-                covered.extend(view.erased_with(&covered, (!related).then_some(request.space)));
+                let is_viewer = |one: &Space| {
+                    if related { before.is_within(*one, top) } else { [space, top].contains(one) }
+                };
+                let named = covered.clone();
+                for viewer in SPACES.into_iter().filter(is_viewer) {
+                    let view = before.view(viewer, &[]);
+                    covered.extend(named.iter().flat_map(|one| view.erased_with(*one)));
+                }
             }
             for holder in before.holders(space) {
                 if covered.contains(&view.resolve(holder)) {
@@ -98,6 +107,8 @@ impl Model {
         self.entries
             .retain(|entry| (entry.statement.space, entry.statement.holder) != (space, holder));
         let resolved = self.resolve(holder);
+        let within = SPACES.map(|owner| self.is_within(owner, space));
+        self.cut_authors(|owner, ends| within[owner as usize] && ends.contains(&resolved));
         self.delete_links(|owner, ends| owner == space && ends.contains(&resolved));
         if holder.space == space {
             self.regions.remove(&holder);
@@ -132,55 +143,72 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
     };
     let mut kept: Vec<Statement> = Vec::new();
     for purpose in NONESSENTIAL {
-        for opt_out in before(purpose).opt_outs(old) {
-            let has_date = |other: &&Statement| other.at == opt_out.at;
-            let denied = |part| before(part).opt_outs(old).iter().any(has_date);
-            let remains = |part| after(part).opt_outs(new).iter().any(has_date);
-            let parts = || NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
-            if !kept.iter().any(|one| one.at == opt_out.at && one.purpose.covers(purpose))
-                && !remains(purpose)
-                && parts().all(|part| denied(part) || stays_allowed(part, opt_out))
-            {
-                let had_it = |one: &Token| *one == earlier.resolve(opt_out.holder);
-                let part = Statement {
-                    is_anonymous: opt_out.is_anonymous
-                        && (had_it(&old) || earlier.hashes(old).iter().any(had_it)),
-                    ..Statement::new(earlier.space, holder, Kind::KeptPart, purpose, opt_out.at)
-                };
-                // An opt-in to an ancestor that left the opt-out in effect must not revoke its
-                // part.
-                let is_part = (purpose != opt_out.purpose || opt_out.kind == Kind::KeptPart)
-                    && !before(purpose).is_revoked(old, &part);
-                kept.push(if is_part { part } else { Statement { kind: Kind::Kept, ..part } });
+        let mut opt_outs = before(purpose).opt_outs(old);
+        opt_outs.sort_by_key(|one| Reverse(one.at));
+        for opt_out in opt_outs {
+            let denied = |part| before(part).opt_outs(old).iter().any(|one| one.at == opt_out.at);
+            let mut parts = NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
+            if !parts.all(|part| denied(part) || stays_allowed(part, opt_out)) {
+                continue;
+            }
+            let had_it = |one: &Token| *one == earlier.resolve(opt_out.holder);
+            let part = Statement {
+                is_anonymous: opt_out.is_anonymous
+                    && (had_it(&old) || earlier.hashes(old).iter().any(had_it)),
+                ..Statement::new(earlier.space, holder, Kind::KeptPart, purpose, opt_out.at)
+            };
+            // An opt-in to an ancestor that left the opt-out in effect must not revoke its part.
+            let is_part = (purpose != opt_out.purpose || opt_out.kind == Kind::KeptPart)
+                && !before(purpose).is_revoked(old, &part);
+            let copy = if is_part { part } else { Statement { kind: Kind::Kept, ..part } };
+            let is_parents = |view: &View, one: &Statement| {
+                one.space != view.space && one.space == view.model.root(view.space)
+            };
+            let replaces = |one: &Statement| {
+                let is_own =
+                    current.resolve(one.holder) == new && !matches!(one.kind, Kind::Entry(_));
+                if is_parents(current, one) {
+                    is_parents(earlier, opt_out)
+                        && (one.at == copy.at || is_own && one.at > copy.at)
+                } else {
+                    one.at == copy.at || is_own && one.space == copy.space && one.outlasts(&copy)
+                }
+            };
+            let covering = kept.iter().filter(|one| one.purpose.covers(purpose));
+            if !covering.chain(after(purpose).opt_outs(new)).any(replaces) {
+                kept.push(copy);
             }
         }
     }
     kept
 }
 
+impl Statement {
+    /// Returns whether this opt-out, which covers the purpose of `kept`, denies whenever that does.
+    fn outlasts(&self, kept: &Self) -> bool {
+        self.at > kept.at
+            && (self.is_anonymous || !kept.is_anonymous)
+            && (kept.kind == Kind::KeptPart
+                || self.kind != Kind::KeptPart && self.purpose == kept.purpose)
+    }
+}
+
 impl View<'_> {
-    /// Returns what is linked to the named identifiers, through personal identifiers and through
-    /// the numbers and custom IDs that at most one person uses. `only` follows just one namespace's
-    /// links to custom IDs.
-    fn erased_with(&self, named: &[Token], only: Option<Space>) -> Vec<Token> {
-        let is_erasable = |token: &Token| {
-            self.is_personal(*token)
-                || matches!(token.id.kind(), Type::Phone | Type::Custom)
-                    && !self.is_marked_shared(*token)
-                    && self.users(*token).len() < 2
+    /// Returns an identifier's person, and the numbers and custom IDs that nobody else uses.
+    fn erased_with(&self, named: Token) -> Vec<Token> {
+        let is_exclusive = |token: &Token| {
+            !self.is_personal(*token)
+                && token.id.kind() != Type::Device
+                && !self.is_marked_shared(*token)
+                && self.users(*token).len() < 2
         };
-        let (mut found, mut open) = (Vec::new(), named.to_vec());
-        while let Some(token) = open.pop() {
-            if !found.contains(&token) && is_erasable(&token) {
-                found.push(token);
-                let links = self.links(token);
-                let followed = links.filter(|(_, link)| {
-                    only.is_none_or(|own| link.space() == own)
-                        || link.ends.iter().all(|end| end.id.kind() != Type::Custom)
-                });
-                open.extend(followed.map(|(other, _)| other));
-            }
+        let (mut person, mut found) = (self.person(named), Vec::new());
+        if is_exclusive(&named) {
+            person = self.users(named).concat();
+            found.extend(self.neighbors(named).filter(|one| self.users(*one).is_empty()));
         }
-        found
+        found.extend(self.attached(&person));
+        found.retain(is_exclusive);
+        [found, person].concat()
     }
 }

@@ -16,12 +16,16 @@ impl Model {
         at: u64,
     ) -> Vec<Statement> {
         let real = self.without_placeholders(request);
+        let view = self.view(request.space, request.ids);
         let statement = |holder| {
             let mut named = real.clone();
             named.retain(|other| *other != holder && other.id.kind().is_personal());
+            // A crowd is nobody, but the opt-in beside it may be anybody's.
+            if !kind.opts_in() {
+                named.retain(|other| view.is_personal(view.resolve(*other)));
+            }
             let is_anonymous = named.is_empty();
             Statement {
-                authors: named.clone(),
                 named,
                 is_anonymous,
                 ..Statement::new(request.space, holder, kind, purpose, at)
@@ -41,7 +45,9 @@ impl Model {
     ) {
         for opt_out in self.statements_of(request, Kind::OptOut, purpose, at) {
             self.delete(request.space, opt_out.holder, |old| {
-                (old.kind, old.purpose, old.until) == (Kind::OptIn, purpose, None) && old.at <= at
+                matches!(old.kind, Kind::OptIn | Kind::Pending)
+                    && (old.purpose, old.until) == (purpose, None)
+                    && old.at <= at
             });
             self.add_opt_out(opt_out);
         }
@@ -49,25 +55,34 @@ impl Model {
         self.share_and_link(request);
     }
 
-    /// A signal has the date of its holder's first signal.
+    /// Only a holder's first signal counts. One who has opted in since tells nothing about the
+    /// author of another holder's signal.
     pub(super) fn signal(&mut self, request: Request) {
-        for signal in self.statements_of(request, Kind::Signal, GPC_PURPOSE, self.now) {
-            let first =
-                self.held_by(signal.space, signal.holder).find(|one| one.kind == signal.kind);
-            self.add_opt_out(Statement { at: first.map_or(signal.at, |first| first.at), ..signal });
+        let own = |token| self.held_by(request.space, token);
+        let first = |token| own(token).find(|one| one.kind == Kind::Signal);
+        let has_answered = |token: &Token| {
+            let mut opt_ins = own(*token).filter(|one| one.kind == Kind::OptIn);
+            first(*token).is_some_and(|signal| opt_ins.any(|one| one.revokes(signal)))
+        };
+        let mut signals = self.statements_of(request, Kind::Signal, GPC_PURPOSE, self.now);
+        signals.retain(|signal| first(signal.holder).is_none());
+        for signal in &mut signals {
+            signal.is_anonymous = signal.named.iter().all(has_answered);
         }
+        self.statements.extend(signals);
         self.share_and_link(request);
     }
 
-    /// If one of a holder's opt-outs of a purpose is anonymous, all of them are.
-    fn add_opt_out(&mut self, opt_out: Statement) {
+    /// A holder has its last opt-out of a purpose, which is anonymous if any of them was.
+    fn add_opt_out(&mut self, mut opt_out: Statement) {
         let key = |one: &Statement| (one.space, one.holder, one.kind, one.purpose);
         let own = key(&opt_out);
-        self.statements.push(opt_out);
-        let is_anonymous = self.statements.iter().any(|one| key(one) == own && one.is_anonymous);
-        for statement in self.statements.iter_mut().filter(|one| key(one) == own) {
-            statement.is_anonymous = is_anonymous;
+        for old in self.statements.extract_if(.., |one| key(one) == own) {
+            opt_out.at = opt_out.at.max(old.at);
+            opt_out.is_anonymous |= old.is_anonymous;
+            opt_out.named.extend(old.named);
         }
+        self.statements.push(opt_out);
     }
 
     /// In one request, the narrower choice wins.
@@ -82,30 +97,33 @@ impl Model {
             return Err("OPTED_OUT_SINCE");
         }
         let until = terms.valid_for_a_day.then_some(at + DAY);
-        // Of two opt-ins that never expire, the one that arrives later sets the region.
+        // Of two opt-ins that never expire, the one that arrives later is recorded too.
         let supersedes = |old: &Statement| {
-            (old.kind, old.purpose) == (Kind::OptIn, purpose)
+            (old.kind, old.purpose, old.is_authored) == (Kind::OptIn, purpose, false)
                 && old.at > at
                 && old.until.or(until).is_some()
         };
         let is_superseded = |token| self.held_by(request.space, token).any(supersedes);
-        if !request.tokens().into_iter().all(is_superseded) {
+        if request.tokens().into_iter().all(is_superseded) {
+            self.share_and_link(request);
+        } else {
             self.set_region(request, terms.region);
+            self.share_and_link(Request { by_value: false, ..request });
+            self.record_opt_in(request, purpose, at, until);
         }
-        self.share_and_link(Request { by_value: false, ..request });
-        self.record_opt_in(request, purpose, at, until);
         Ok(())
     }
 
     fn record_opt_in(&mut self, request: Request, purpose: Purpose, at: u64, until: Option<u64>) {
         let mut opt_ins = self.statements_of(request, Kind::OptIn, purpose, at);
+        opt_ins.extend(opt_ins.clone().iter().flat_map(authored));
         if let Some(account) = only_account(self.without_placeholders(request)) {
             let view = self.view(request.space, &[]);
             for holder in view.represented_by(view.resolve(account), purpose) {
                 let own = Token { space: request.space, ..holder };
                 let holder = if self.resolve(own) == holder { own } else { holder };
                 let opt_in = Statement::new(request.space, holder, Kind::AccountOptIn, purpose, at);
-                opt_ins.push(Statement { named: vec![account], authors: vec![account], ..opt_in });
+                opt_ins.push(Statement { named: vec![account], author: Some(account), ..opt_in });
             }
         }
         for opt_in in opt_ins {
@@ -115,22 +133,17 @@ impl Model {
         self.share(request);
     }
 
-    /// An opt-in replaces its holder's older opt-in to the same purpose. A number or custom
-    /// ID keeps one for each author.
+    /// An opt-in replaces its holder's older opt-in to the same purpose, or else its author's.
     fn add_opt_in(&mut self, opt_in: Statement) {
         let Statement { space, holder, kind, purpose, at, .. } = opt_in;
-        let has_authors = matches!(holder.id.kind(), Type::Phone | Type::Custom);
-
-        let is_same = |old: &Statement| {
-            let has_same_author = old.named.len() == opt_in.named.len()
-                && old.named.iter().all(|token| opt_in.named.contains(token));
-            (old.kind, old.purpose) == (kind, purpose) && (!has_authors || has_same_author)
-        };
+        let slot = |one: &Statement| (one.kind, one.purpose, one.is_authored, one.author);
+        let is_same = |old: &Statement| slot(old) == slot(&opt_in);
         if self.held_by(space, holder).any(|old| is_same(old) && old.at > at) {
             return;
         }
         self.delete(space, holder, |old| {
-            let is_confirmed = kind == Kind::OptIn && old.kind.awaits_confirmation();
+            let is_confirmed = kind == Kind::OptIn
+                && (old.kind == Kind::Unconfirmed || old.kind == Kind::Pending && old.at <= at);
             is_same(old) || is_confirmed && old.purpose == purpose
         });
         self.statements.push(opt_in);
@@ -140,12 +153,10 @@ impl Model {
     pub(super) fn end_account_opt_ins(&mut self) {
         let mut statements = std::mem::take(&mut self.statements);
         statements.retain(|one| {
-            if one.kind != Kind::AccountOptIn {
+            let (Kind::AccountOptIn, Some(account)) = (one.kind, one.author) else {
                 return true;
-            }
-            let Some(account) = one.authors.first().map(|token| self.resolve(*token)) else {
-                return false;
             };
+            let account = self.resolve(account);
             let view = self.view(one.space, &[]);
             let mut links = view.links(self.resolve(one.holder));
             links.any(|(other, link)| other == account && link.imports.is_none())
@@ -161,8 +172,17 @@ impl Model {
                     && !old.kind.is_kept()
                     && !matches!(old.kind, Kind::AccountOptIn | Kind::Pending)
             });
-            let kind = if has_preference { Kind::Pending } else { Kind::Unconfirmed };
-            self.statements.push(Statement { kind, ..statement });
+            let ids = [statement.holder.id];
+            let view = self.view(request.space, &ids);
+            let token = view.token(statement.holder.id);
+            let alone = Evaluation::new(&view, &[token], purpose);
+            let is_denied = !alone.opt_outs(token).is_empty()
+                || !alone.blocks(token).is_empty()
+                || alone.ended_consents(token).next().is_some();
+            if !has_preference || is_denied {
+                let kind = if has_preference { Kind::Pending } else { Kind::Unconfirmed };
+                self.statements.push(Statement { kind, ..statement });
+            }
         }
         self.share(Request { by_value: false, ..request });
     }
@@ -172,6 +192,20 @@ impl Model {
             self.regions.extend(request.tokens().into_iter().map(|token| (token, region)));
         }
     }
+}
+
+/// A number or custom ID also keeps the last opt-in of each user, and a number its last anonymous
+/// one.
+fn authored(opt_in: &Statement) -> Vec<Statement> {
+    let authors = match opt_in.holder.id.kind() {
+        Type::Phone if opt_in.is_anonymous => vec![None],
+        Type::Phone | Type::Custom => opt_in.named.iter().copied().map(Some).collect(),
+        Type::Email | Type::Account | Type::Device => Vec::new(),
+    };
+    authors
+        .into_iter()
+        .map(|author| Statement { author, is_authored: true, ..opt_in.clone() })
+        .collect()
 }
 
 /// Returns the account of a request that names one, and no address or number.
@@ -197,7 +231,7 @@ impl View<'_> {
                 let own = alone.of_attached(token).into_iter();
                 found.extend(own.filter(|opt_out| !names_person || opt_out.is_anonymous));
                 if !names_person && self.users(token).len() == 1 {
-                    found.extend(alone.of_users(token));
+                    found.extend([alone.of_users(token), alone.of_neighbors(token)].concat());
                 }
             }
             found.iter().any(|denial| denial.at >= at)
@@ -218,7 +252,9 @@ impl View<'_> {
                 .map(|(other, _)| other)
         };
         let is_skipped = |token: Token| {
-            self.is_crowd(token)
+            // A relative's token stands for nothing here until it is shared.
+            !self.model.is_within(self.space, token.space)
+                || self.is_crowd(token)
                 || self.is_marked_shared(token)
                 || self.users(token).iter().any(|user| *user != person)
                 || self.awaits_confirmation(token, purpose)
@@ -228,15 +264,7 @@ impl View<'_> {
     }
 
     fn awaits_confirmation(&self, token: Token, purpose: Purpose) -> bool {
-        let own = || self.statements(token).filter(|one| one.space == self.space);
-        own().any(|asked| {
-            asked.kind.awaits_confirmation()
-                && asked.purpose.overlaps(purpose)
-                && !own().any(|one| {
-                    one.kind == Kind::OptIn
-                        && one.at > asked.at
-                        && one.purpose.covers(asked.purpose)
-                })
-        })
+        let mut own = self.statements(token).filter(|one| one.space == self.space);
+        own.any(|asked| asked.kind.awaits_confirmation() && asked.purpose.overlaps(purpose))
     }
 }

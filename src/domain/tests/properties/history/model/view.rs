@@ -52,6 +52,14 @@ impl Model {
                 view.links.extend([(one, other, link), (other, one, link)]);
             }
         }
+        // An author's opt-in counts only while they are linked to its holder.
+        let mut statements = std::mem::take(&mut view.statements);
+        statements.retain(|(holder, one)| {
+            one.author.is_none_or(|author| {
+                view.neighbors(*holder).any(|other| other == view.resolve(author))
+            })
+        });
+        view.statements = statements;
         let mut linked: Vec<_> = view.links.iter().map(|(from, ..)| *from).collect();
         linked.sort_unstable();
         linked.dedup();
@@ -135,7 +143,12 @@ impl<'a> View<'a> {
             Type::Account => Type::Email,
             Type::Phone | Type::Device | Type::Custom => return false,
         };
-        let links = self.links(token).filter(|(other, _)| other.id.kind() == counted);
+        // A relative's link to this namespace's placeholder counts too.
+        let links = self.model.links.iter().filter_map(|link| {
+            let ends = link.ends.map(|end| self.resolve(end));
+            let other = ends.into_iter().find(|end| end.id.kind() == counted)?;
+            ends.contains(&token).then_some((other, link))
+        });
         max_in_one_namespace(links) > CROWD_LIMIT && !self.has_mark(token, Mark::Personal)
     }
 
