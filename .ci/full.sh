@@ -46,7 +46,9 @@ new_seed() { echo $((RANDOM << 15 | RANDOM)); }
 full_rules() {
     export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(new_seed)}
     echo "to replay: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED .ci/run full rules"
-    step "all property cases" env TEST_ALL_CASES=1 cargo test --locked --tests -p refrain-domain -p refrain-lists
+    # Optimizing takes less time than it saves on the random histories.
+    step "all property cases" env TEST_ALL_CASES=1 cargo test --locked --tests -p refrain-domain -p refrain-lists \
+        --config profile.dev.package.refrain-domain.opt-level=2
 }
 
 # Consensus and storage, simulated and in real time.

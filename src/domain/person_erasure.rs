@@ -52,10 +52,12 @@ pub struct EventCounts {
 /// The payload of an erasure's opt-out. There is one such event per token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Erasure {
-    /// Whether this is the first event of the erasure. Only that event has the other fields.
+    /// Whether this is the first event of the erasure. Only that event has the two counts.
     pub is_first: bool,
     pub counts: Option<EventCounts>,
     pub other_identifiers: u32,
+    /// Whether several people used the identifier. Always `false` below feature level 20.
+    pub is_shared: bool,
 }
 
 /// Authorizes the removal of journal leaves. It is both a command and the payload of its event.

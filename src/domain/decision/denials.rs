@@ -64,8 +64,8 @@ impl<'a> Question<'a> {
         self.covering(id, source).filter(move |choice| {
             self.counts_here(choice)
                 && match choice.kind {
-                    ChoiceKind::Erasure => true,
-                    ChoiceKind::Bounce => {
+                    ChoiceKind::Erasure if !choice.is_shared_erasure() => true,
+                    ChoiceKind::Erasure | ChoiceKind::Bounce => {
                         check.is_address(id, purpose) || check.addresses(purpose).next().is_none()
                     }
                     ChoiceKind::OptIn => {

@@ -134,6 +134,11 @@ impl Choice {
         self.at > other.at || is_same_request || arrived_later
     }
 
+    /// Returns whether this is the erasure of an identifier that several people used.
+    pub fn is_shared_erasure(&self) -> bool {
+        self.kind == ChoiceKind::Erasure && self.record.companions().is_some()
+    }
+
     pub fn is_from_account(&self) -> bool {
         matches!(self.author, Author::Account(_))
     }

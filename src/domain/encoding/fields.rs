@@ -103,7 +103,7 @@ messages! {
     Sample = leaf::ViolationSample { token, opt_out; at = at_ms }
     ErasedEvidence = leaf::ErasedEvidence { tokens, revisions }
     EvidenceRead = leaf::EvidenceRead { tokens, revision, reason }
-    Erasure = v1::Erasure { is_first, counts, other_identifiers }
+    Erasure = v1::Erasure { is_first, counts, other_identifiers, is_shared }
     EventCounts = v1::ErasedEventCounts { removed, kept }
     Removal = leaf::Removal { revisions, tallies, completes; scanned_at = scanned_at_ms }
     Tally = leaf::Tally {

@@ -102,6 +102,7 @@ pub fn event(event: Event) -> v1::Event {
                 is_first: erasure.is_first,
                 counts,
                 other_identifiers: erasure.other_identifiers,
+                is_shared: erasure.is_shared,
             });
         }
         Detail::Removal(removal) => message.removed_events = Some(removal.revisions.len() as u64),

@@ -355,6 +355,21 @@ fn opt_out_that_names_a_crowd_and_a_number_reaches_the_user_of_the_number() {
 }
 
 #[test]
+fn erasure_that_names_a_shared_number_spares_the_email_of_its_other_users() {
+    let mut family = Family::new();
+    family.opt_in("solo", ADA, 0);
+    family.opt_in("solo", BOB, 0);
+    for _ in 0..2 {
+        let tokens = family.tokens("solo", ADA);
+        let erase = ErasePerson { namespace: ns("solo"), tokens, ..family.0.erasure(&[]) };
+        family.send(Body::ErasePerson(erase)).unwrap();
+        assert_eq!([ADA, BOB, NUMBER].map(|who| family.denied(who)), ["solo", "", "solo"]);
+        assert!(!family.allows("solo", BOB, SMS));
+    }
+    family.assert_reproducible();
+}
+
+#[test]
 fn new_gpc_purpose_applies_to_earlier_signals_and_devices_at_once() {
     let mut family = Family::new();
     assert!(family.link("solo", "ada ada@") && family.link("solo", "bob d:tv"));

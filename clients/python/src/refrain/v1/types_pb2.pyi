@@ -387,14 +387,16 @@ class Event(_message.Message):
     def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ..., derivation: _Optional[_Union[Derivation, str]] = ..., bounce: bool = ..., is_backdated: bool = ...) -> None: ...
 
 class Erasure(_message.Message):
-    __slots__ = ("is_first", "counts", "other_identifiers")
+    __slots__ = ("is_first", "counts", "other_identifiers", "is_shared")
     IS_FIRST_FIELD_NUMBER: _ClassVar[int]
     COUNTS_FIELD_NUMBER: _ClassVar[int]
     OTHER_IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    IS_SHARED_FIELD_NUMBER: _ClassVar[int]
     is_first: bool
     counts: ErasedEventCounts
     other_identifiers: int
-    def __init__(self, is_first: bool = ..., counts: _Optional[_Union[ErasedEventCounts, _Mapping]] = ..., other_identifiers: _Optional[int] = ...) -> None: ...
+    is_shared: bool
+    def __init__(self, is_first: bool = ..., counts: _Optional[_Union[ErasedEventCounts, _Mapping]] = ..., other_identifiers: _Optional[int] = ..., is_shared: bool = ...) -> None: ...
 
 class ErasedEventCounts(_message.Message):
     __slots__ = ("removed", "kept")

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use smallvec::SmallVec;
+
 use super::erased::{Erased, RemovalProgress};
 use super::scope::ErasureScope;
 use crate::IdentifierType;
 use crate::state::preferences::people::graph::Graph;
-use crate::state::preferences::store::record::{Key, Layer, Pointer, Statement, StatementKind};
+use crate::state::preferences::store::record::{
+    Companions, Key, Layer, Pointer, Statement, StatementKind,
+};
 use crate::{
     CommandOutcome, Detail, ErasePerson, Event, EventKind, Feature, Millis, Namespace, PurposeName,
     Recorded, Rejection, Removal, Reply, Revision, Signal, SubjectToken, Token, TokensByNamespace,
@@ -42,6 +46,17 @@ impl State {
         self.erasures.get(&key).is_some() && !self.records.get(&key).iter().any(Statement::opts_in)
     }
 
+    /// Like [`Self::is_forgotten`], for a child's and its parent's token of one identifier.
+    pub(crate) fn is_forgotten_under(
+        &self,
+        id: NamespaceId,
+        tokens: impl Iterator<Item = Token>,
+    ) -> bool {
+        let keys: SmallVec<_, 2> = tokens.map(|token| Key::new(id, token)).collect();
+        keys.iter().any(|key| self.erasures.get(key).is_some())
+            && !keys.iter().any(|key| self.records.get(key).iter().any(Statement::opts_in))
+    }
+
     /// Returns whether a token is forgotten, and its erasure is not older than `at`.
     pub(crate) fn is_forgotten_since(&self, id: NamespaceId, token: Token, at: Millis) -> bool {
         let erased = self.erasures.get(&Key::new(id, token));
@@ -72,8 +87,11 @@ impl State {
             0
         };
         let kind = StatementKind::Erasure;
-        let record =
+        let mut record =
             Statement::new(PurposeId::ROOT, kind, event.id, event.revision, event.received_at);
+        if erasure.is_shared {
+            record.set_companions(Companions::ALL);
+        }
         self.records.put(key, record);
         if self.supports(Feature::IdSpellings) {
             // An ID with other leading zeros must be able to repeat its opt-in after this opt-out.
@@ -243,6 +261,7 @@ impl Apply<'_> {
                 self.destroy_evidence(namespace, subject, tokens, kept)?;
             }
         }
+        let shared = self.state.shared_among(scope.0.iter().chain(children))?;
         let mut first = None;
         for ((namespace, tokens), from_parent) in
             scope.0.iter().map(|own| (own, false)).chain(children.iter().map(|child| (child, true)))
@@ -253,6 +272,7 @@ impl Apply<'_> {
                     is_first,
                     counts: if is_first { erase.counts } else { None },
                     other_identifiers: if is_first { erase.other_identifiers } else { 0 },
+                    is_shared: shared.contains(&(namespace, subject.token)),
                 };
                 let previous =
                     from_parent.then(|| self.state.last_revision(namespace, &subject.token));

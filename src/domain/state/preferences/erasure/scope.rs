@@ -5,8 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use sha2::{Digest as _, Sha256};
 
 use super::whole_person::WholePerson;
+use crate::decision::{Choice, Role};
 use crate::state::preferences::people::{
-    graph::Graph, links::Identifier, search::Depth, web::Starts,
+    graph::Graph,
+    links::Identifier,
+    search::Depth,
+    web::{Starts, Web},
 };
 use crate::state::preferences::store::record::{Key, Layer, Statement};
 use crate::state::{State, registry::NamespaceId};
@@ -96,6 +100,29 @@ impl State {
             }
         }
         found
+    }
+
+    /// Returns the erased tokens that several people use, or used until an earlier erasure.
+    pub(super) fn shared_among<'a>(
+        &self,
+        erased: impl Iterator<Item = &'a (Namespace, Vec<SubjectToken>)>,
+    ) -> Result<Vec<(&'a Namespace, Token)>, Rejection> {
+        let mut shared = Vec::new();
+        for (name, tokens) in erased.filter(|_| self.supports(Feature::LatestWish)) {
+            let id = self.namespaces.id(name)?;
+            for subject in tokens {
+                let starts = vec![(id, vec![subject.without_parent()])];
+                let Web { people, named, .. } = self.web_around(id, &starts, Depth::Stored);
+                let one = &people[named[0]];
+                if one.role == Role::Placeholder
+                    || !one.is_personal() && people.users(named[0]).len() > 1
+                    || one.choices.iter().any(Choice::is_shared_erasure)
+                {
+                    shared.push((name, subject.token));
+                }
+            }
+        }
+        Ok(shared)
     }
 
     /// Returns whether the parent's token represents an identifier in a child's part of a scope.

@@ -8,7 +8,6 @@ use super::search::Depth;
 use super::web::{Starts, Web};
 use crate::decision::{Author, Check, Choice, ChoiceKind, Id, Origin};
 use crate::registry::PurposeId;
-use crate::state::preferences::Statement;
 use crate::state::{Key, State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, IdentifierType, Millis, Rejection, SubjectToken, Token};
 
@@ -16,6 +15,12 @@ use crate::{Derivation, IdentifierType, Millis, Rejection, SubjectToken, Token};
 fn opt_outs(check: Check<'_>, purpose: PurposeId) -> Vec<&Choice> {
     let denials = check.direct_denials(purpose).into_iter().map(|one| one.choice);
     denials.filter(|one| one.kind == ChoiceKind::OptOut).collect()
+}
+
+/// An opt-out stays anonymous only if the checked identifier itself had it, in a relative.
+fn stays_anonymous(check: Check<'_>, lost: &Choice) -> bool {
+    let mut own = check.people[check.named[0]].choices.iter();
+    lost.author == Author::Anonymous && own.any(|one| std::ptr::eq(one, lost))
 }
 
 /// The properties that decide whom an opt-out reaches, and which opt-ins revoke it.
@@ -49,12 +54,9 @@ impl State {
         let purposes = web.turning_points(self);
         let has_left = self.namespaces.parent(namespace) != after.namespaces.parent(namespace);
         let tokens = web.tokens(self, id);
-        let has_opted_in = tokens.iter().any(|one| {
-            after.records.get(&Key::new(namespace, one.token)).iter().any(Statement::opts_in)
-        });
+        let is_erased = after.is_forgotten_under(namespace, tokens.iter().map(|one| one.token));
         let is_forgotten = |at| {
-            !has_opted_in
-                && tokens.iter().any(|one| after.is_forgotten_since(namespace, one.token, at))
+            is_erased && tokens.iter().any(|one| after.is_forgotten_since(namespace, one.token, at))
         };
         for token in &tokens {
             if has_left && self.shared_token(namespace, token) == Some(token.token) {
@@ -67,7 +69,9 @@ impl State {
             for &purpose in &purposes {
                 let mut earlier = opt_outs(before, purpose);
                 earlier.retain(|one| !is_forgotten(one.at));
-                earlier.sort_by_key(|one| Reverse((one.at, one.record.revision())));
+                earlier.sort_by_key(|one| {
+                    Reverse((one.at, stays_anonymous(before, one), one.record.revision()))
+                });
                 for lost in earlier {
                     for part in self.wholly_denied(before, lost, purpose, &purposes) {
                         let new = self.kept_from(before, namespace, lost, part);
@@ -119,9 +123,7 @@ impl State {
     ) -> Source {
         let own = &check.people[check.named[0]];
         let mut source = Source::of_choice(self, namespace, lost, part);
-        // It stays anonymous only if the identifier had it in a relative.
-        source.from_parent = lost.author == Author::Anonymous
-            && own.choices.iter().any(|one| std::ptr::eq(one, lost));
+        source.from_parent = stays_anonymous(check, lost);
         // An opt-in that left the opt-out in effect must not revoke its part.
         let would_revoke = |one: &Choice| {
             one.origin == Origin::Here && one.at > lost.at && check.is_valid(one, part)

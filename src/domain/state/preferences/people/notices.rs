@@ -96,7 +96,8 @@ impl State {
                 let actual = web.check(self, from_ref(&id), self.log_time);
                 let stored = view.notice_at(purpose).copied();
                 if let Some(Denial { choice, .. }) = newest_opt_out(actual, purpose) {
-                    if view.misses(purpose, choice) {
+                    let is_spoken_for = web.people[id].choices.iter().any(Choice::is_from_account);
+                    if view.misses(purpose, choice, is_spoken_for) {
                         let source = Source::of_choice(self, web.namespace, choice, purpose);
                         due.denied.set_always(web.namespace, &token, &source);
                         view.replace(purpose, Some(source.record));
@@ -213,15 +214,15 @@ impl<'a> View<'a> {
         path.find_map(|step| self.notice_at(step)).is_some_and(Statement::is_lifted)
     }
 
-    /// Returns whether an opt-out needs a notice: the token seems allowed, or denied by a newer
-    /// one.
-    fn misses(&self, purpose: PurposeId, opt_out: &Choice) -> bool {
-        match self.notice_at(purpose).filter(|one| !one.is_lifted()) {
-            // More opt-ins revoke a part from before feature level 20 than its source.
-            Some(stored) if stored.is_part() && !self.denies(purpose) => true,
-            Some(stored) if stored.stated_at() >= opt_out.at => stored.stated_at() > opt_out.at,
-            Some(_) | None => !self.denies(purpose) || self.is_lifted(purpose),
-        }
+    /// Returns whether the newest opt-out needs a notice: the token seems allowed, or denied only by
+    /// newer ones. If an account has spoken for the token, the notice also hides a lifted one.
+    fn misses(&self, purpose: PurposeId, opt_out: &Choice, is_spoken_for: bool) -> bool {
+        let denials = self.check().direct_denials(purpose).into_iter().map(|one| one.choice);
+        let denials: Vec<_> = denials.filter(|one| is_refusal(one)).collect();
+        self.is_lifted(purpose)
+            || self.notice_at(purpose).is_some_and(|stored| stored.stated_at() > opt_out.at)
+            || denials.iter().all(|one| one.at > opt_out.at)
+            || is_spoken_for && denials.iter().all(|one| one.at != opt_out.at)
     }
 
     /// Returns an event if the answer depends on an opt-in that the token does not have: that of an

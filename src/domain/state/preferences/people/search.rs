@@ -38,8 +38,6 @@ pub struct Search<'s> {
     read: usize,
     /// The mark of the identifier that is being read.
     mark: Option<(Mark, Origin)>,
-    /// Whether any identifier has a mark.
-    has_mark: bool,
     consents: Vec<(Id, Key, Origin, Consent)>,
 }
 
@@ -64,7 +62,6 @@ impl<'s> Search<'s> {
             web,
             read: 0,
             mark: None,
-            has_mark: false,
             consents: Vec::new(),
         }
     }
@@ -95,7 +92,7 @@ impl<'s> Search<'s> {
         }
         self.web.people.find_persons();
         self.find_authors();
-        self.web.is_truncated |= self.depth == Depth::Notices && self.notices_may_disagree();
+        self.web.is_truncated |= self.depth == Depth::Notices && self.has_unshared_records();
         let Self { state, mut web, .. } = self;
         let people = &mut web.people;
         if people.choices().any(|one| one.origin == Origin::Relative) {
@@ -107,20 +104,14 @@ impl<'s> Search<'s> {
         web
     }
 
-    /// Returns whether a check joins a child's token with the parent's, although their notices were
-    /// written separately, and an opt-in or a mark of one could affect the notices of the other.
-    fn notices_may_disagree(&self) -> bool {
-        let Self { web, state, .. } = self;
-        let is_unshared = |one: &Spelling| {
-            one.namespace != self.root
-                && self.records.of_token(one.subject.token).next().is_some()
-                && state
-                    .pointer(one.namespace, one.subject.token, PointerKind::ParentToken)
-                    .is_none()
-        };
-        let has_opt_in = || web.people.choices().any(|one| one.kind == ChoiceKind::OptIn);
-        (self.has_mark || (web.named.len() > 1 || !web.notices.is_empty()) && has_opt_in())
-            && web.spellings.iter().any(is_unshared)
+    /// Returns whether a child has records under a token that it has not shared. A check joins that
+    /// token with the parent's, but their notices were written as if they were two identifiers.
+    fn has_unshared_records(&self) -> bool {
+        self.web.spellings.iter().any(|Spelling { subject, namespace, .. }| {
+            *namespace != self.root
+                && self.records.of_token(subject.token).next().is_some()
+                && self.state.pointer(*namespace, subject.token, PointerKind::ParentToken).is_none()
+        })
     }
 
     /// Returns the identifier with these tokens, after reading all of its spellings.
@@ -183,7 +174,7 @@ impl<'s> Search<'s> {
         let spellings = web.spellings[first_spelling..].iter();
         let subjects = spellings.filter(|one| one.trust > Trust::Ambiguous).map(|one| &one.subject);
         let identifier = &mut web.people.identifiers[id];
-        identifier.is_primary = subjects.clone().any(|one| one.role == TokenRole::Primary);
+        identifier.is_primary |= subjects.clone().any(|one| one.role == TokenRole::Primary);
         if identifier.identifier_type != IdentifierType::PLACEHOLDER
             && let Some(name) = state.main_type(web.namespace, subjects)
         {
@@ -248,7 +239,6 @@ impl<'s> Search<'s> {
                     Record::Mark(mark)
                         if origin != Origin::Relative && trust > Trust::Ambiguous =>
                     {
-                        self.has_mark = true;
                         // The namespace's own restriction comes before its parent's.
                         let rank = |(mark, origin): &(Mark, Origin)| {
                             (

@@ -6,7 +6,7 @@ use super::web::Web;
 use crate::decision::{Id, Kind};
 use crate::state::preferences::Key;
 use crate::state::preferences::store::record::ImportRange;
-use crate::state::preferences::store::records::{Tie, Tied};
+use crate::state::preferences::store::records::{Consent, Tie, Tied};
 use crate::state::{State, registry::NamespaceId};
 use crate::{Event, IdentifierType, Mark, SubjectToken, Token, TokenRole, limits};
 
@@ -71,7 +71,7 @@ impl State {
             let name = self.main_type(id, tokens.iter())?;
             let is_linked = self.links_type(id, name)
                 && self.mark(id, tokens) != Mark::Placeholder
-                && !(partition != id && self.is_forgotten(id, tokens[0].token));
+                && !(partition != id && self.is_forgotten_under(id, tokens[0].parts()));
             is_linked.then(|| End {
                 tokens,
                 kind: Kind::of(name),
@@ -238,12 +238,22 @@ impl State {
                     (is_named(one) || is_named(other)) && !(together && stays)
                 })
             };
-            let keys = self.records.ties_of(token).into_iter().map(|(key, _)| key);
-            for key in keys.filter(|key| self.is_within(key.namespace(), id)).collect::<Vec<_>>() {
-                let is_known = |author| web.find(Token { bytes: author, ..token }).is_some();
-                self.records.update_tied(key, |tied| {
-                    tied.retain_consents(|one| !(is_known(one.author) && is_cut(one.author)));
-                });
+            let find = |author| web.find(Token { bytes: author, ..token });
+            let others =
+                web.edges_of(one).filter(|e| !e.is_imported && !self.is_within(e.namespace, id));
+            let still_linked: Vec<_> = others.map(|edge| web.find(edge.to.token)).collect();
+            let keys: Vec<_> =
+                self.records.ties_of(token).into_iter().map(|(key, _)| key).collect();
+            for key in keys {
+                let is_own = self.is_within(key.namespace(), id);
+                // An account may have spoken in a relative through this namespace's link.
+                let ends = |one: &Consent| {
+                    find(one.author).is_some()
+                        && is_cut(one.author)
+                        && (is_own
+                            || one.is_from_account && !still_linked.contains(&find(one.author)))
+                };
+                self.records.update_tied(key, |tied| tied.retain_consents(|one| !ends(one)));
                 if self.namespaces.owner(key.namespace()) == id
                     && tokens.iter().any(|named| named.token == token)
                 {

@@ -84,6 +84,7 @@ impl Search<'_> {
         let spellings = &mut self.web.spellings;
         let Spelling { identifier, trust, ref subject, .. } = spellings[index];
         let sent = subject.identifier_type.clone();
+        self.web.people.identifiers[identifier].is_primary |= stored.role == TokenRole::Primary;
         if sent == IdentifierType::NONE {
             spellings[index].subject.role = stored.role;
             spellings[index].subject.identifier_type.clone_from(&stored.identifier_type);

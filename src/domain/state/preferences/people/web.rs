@@ -170,6 +170,13 @@ impl Web {
         all
     }
 
+    /// Returns whether it matters that a request names an identifier without a person. A built-in
+    /// placeholder has no links, and has its ordinary type when it is alone.
+    pub fn may_be_shared(&self, token: Token) -> bool {
+        let found = self.find(token).map(|id| &self.people[id]);
+        found.is_some_and(|one| !one.is_personal() || one.links.is_empty())
+    }
+
     /// Returns whether at most one person uses a number or a custom ID of a named person.
     pub fn is_exclusive(&self, id: Id) -> bool {
         // The search may have stopped before another user.

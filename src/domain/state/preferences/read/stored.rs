@@ -4,10 +4,10 @@
 use std::slice::from_ref;
 
 use super::decide::Evaluation;
-use crate::decision::{Check, ChoiceKind, Denial, Finding, Id, Kind, Origin};
+use crate::decision::{Check, Choice, ChoiceKind, Denial, Finding, Id, Kind, Origin};
 use crate::registry::PurposeId;
 use crate::state::preferences::{Depth, Search, Web};
-use crate::{Decision, DecisionQuery, Reason, State, SubjectToken, Verdict};
+use crate::{Decision, DecisionQuery, Millis, Reason, State, SubjectToken, Verdict};
 
 impl Web {
     /// Returns whether every possible set of links leads to the `finding` of a web of notices.
@@ -22,34 +22,47 @@ impl Web {
         if self.named.len() == 1 {
             return true;
         }
-        let newest = |mut denials: Vec<Denial<'_>>| {
-            denials.retain(|denial| denial.choice.kind != ChoiceKind::Bounce);
-            denials.iter().map(|denial| denial.choice.at).max()
-        };
+        // A notice cannot tell that an erasure counts only for some recipients.
+        if people.choices().any(Choice::is_shared_erasure) {
+            return false;
+        }
+        let is_wish = |denial: &Denial<'_>| denial.choice.kind != ChoiceKind::Bounce;
         let is_denied =
-            |id| newest(Check { named: from_ref(id), ..check }.denials(purpose)).is_some();
+            |id| Check { named: from_ref(id), ..check }.denials(purpose).iter().any(is_wish);
         if !self.named.iter().any(is_denied) {
             // A link can extend a consent.
             let lacks_consent =
                 matches!(finding, Finding::DefaultDeny(_) | Finding::Unconfirmed(..));
             return !lacks_consent || people.choices().all(|one| one.kind != ChoiceKind::OptIn);
         }
-        let is_final = |denial: &Denial<'_>| {
-            let is_own = !denial.choice.record.is_notice() && denial.choice.origin == Origin::Here;
-            denial.choice.kind == ChoiceKind::Erasure
-                || denial.choice.kind == ChoiceKind::OptOut
+        let overlaps = |other| {
+            let related = check.registry.also_denied_by(other).iter();
+            related.chain([&other]).any(|other| check.registry.overlap(*other, purpose))
+        };
+        // A newer notice can hide an opt-in that an account has made for the address.
+        let may_be_spoken_for = |id: Id, since: Millis| {
+            let mut newer = people[id].choices.iter().filter(|one| one.at > since);
+            check.is_address(id, purpose)
+                && newer.any(|one| one.record.is_notice() && overlaps(one.purpose()))
+        };
+        let is_final = |Denial { choice, denied, .. }: &Denial<'_>| {
+            let is_own = !choice.record.is_notice() && choice.origin == Origin::Here;
+            choice.kind == ChoiceKind::Erasure
+                || choice.kind == ChoiceKind::OptOut
                     && is_own
-                    && check.is_address(denial.denied, denial.purpose)
+                    && check.is_address(*denied, purpose)
+                    && !may_be_spoken_for(*denied, choice.at)
         };
         let is_unanswered = |id: &Id| {
-            let others = self.named.iter().filter(|other| *other != id);
-            let mut opt_ins = others.flat_map(|other| people[*other].choices_of(ChoiceKind::OptIn));
-            let overlaps = |other| {
-                let related = check.registry.also_denied_by(other).iter();
-                related.chain([&other]).any(|other| check.registry.overlap(*other, purpose))
-            };
-            let denied_at = newest(Check { named: from_ref(id), ..check }.direct_denials(purpose));
-            denied_at.is_some_and(|at| !opt_ins.any(|one| one.at >= at && overlaps(one.purpose())))
+            let denials = Check { named: from_ref(id), ..check }.direct_denials(purpose);
+            let oldest = denials.into_iter().filter(is_wish).map(|one| one.choice.at).min();
+            oldest.is_some_and(|at| {
+                self.named.iter().filter(|other| *other != id).all(|other| {
+                    let mut opt_ins = people[*other].choices_of(ChoiceKind::OptIn);
+                    !opt_ins.any(|one| one.at >= at && overlaps(one.purpose()))
+                        && !may_be_spoken_for(*other, at)
+                })
+            })
         };
         // Any address or account could be a crowd, whose denial counts only without a person.
         let may_be_person =

@@ -47,14 +47,36 @@ impl State {
                 }
             }
         }
-        let mut owners = ends.iter().filter(|end| end.kind <= Kind::Phone);
-        if let (Some(account), None) = (owners.next(), owners.next())
-            && account.kind == Kind::Account
-            && self.may_have_links(id, account.tokens)
-        {
-            self.speak_for_owner(id, account.tokens, &opt_ins);
+        if let Some(account) = self.lone_account(id, tokens) {
+            self.speak_for_owner(id, account, &opt_ins);
         }
         Ok(())
+    }
+
+    /// Returns the account of a request that names no address or number, if it may have links.
+    fn lone_account<'t>(
+        &self,
+        id: NamespaceId,
+        tokens: &'t [SubjectToken],
+    ) -> Option<&'t [SubjectToken]> {
+        let mut owners = self.ends(id, tokens).into_iter().filter(|end| end.kind <= Kind::Phone);
+        let account = owners.next().filter(|end| end.kind == Kind::Account)?.tokens;
+        (owners.next().is_none() && self.may_have_links(id, account)).then_some(account)
+    }
+
+    /// Returns whether repeating an account's opt-in would extend it to an address or number.
+    pub(super) fn would_speak_anew(
+        &self,
+        web: &Web,
+        tokens: &[SubjectToken],
+        opt_in: &Statement,
+    ) -> bool {
+        let account =
+            self.lone_account(web.namespace, tokens).and_then(|all| web.find(all[0].token));
+        account.into_iter().flat_map(|account| web.spoken_for(account)).any(|id| {
+            let mut spoken = web.people[id].choices.iter().filter(|one| one.is_from_account());
+            !spoken.any(|one| one.record.revision() == opt_in.revision())
+        })
     }
 
     fn speak_for_owner(
@@ -64,16 +86,9 @@ impl State {
         opt_ins: &[Statement],
     ) {
         let web = self.web(id, account);
-        let named = web.named[0];
-        if !web.people[named].is_personal() || web.people[named].is_household {
-            return;
-        }
-        for kind in [Kind::Email, Kind::Phone] {
-            let Some(latest) = web.latest(named, kind) else { continue };
+        for latest in web.spoken_for(web.named[0]) {
             let tokens = web.tokens(self, latest);
-            let is_own = web.people[latest].is_personal()
-                || web.people[latest].role == Role::Attached && web.is_exclusive(latest);
-            let Some(holder) = tokens.first().filter(|_| is_own) else { continue };
+            let Some(holder) = tokens.first() else { continue };
             for &record in opt_ins {
                 let stored = tokens.iter().map(|one| self.records.get(&Key::new(id, one.token)));
                 let overlaps =
@@ -105,6 +120,20 @@ impl State {
 }
 
 impl Web {
+    /// Returns the address and the number for which an account speaks.
+    fn spoken_for(&self, account: Id) -> impl Iterator<Item = Id> {
+        let people = &self.people;
+        let speaks = people[account].is_personal() && !people[account].is_household;
+        let latest = [Kind::Email, Kind::Phone]
+            .into_iter()
+            .filter_map(move |kind| self.latest(account, kind));
+        latest.filter(move |id| {
+            speaks
+                && (people[*id].is_personal()
+                    || people[*id].role == Role::Attached && self.is_exclusive(*id))
+        })
+    }
+
     /// Returns the identifier of a kind that a request has last named with an account.
     fn latest(&self, account: Id, kind: Kind) -> Option<Id> {
         let linked = |edge: &Edge| {

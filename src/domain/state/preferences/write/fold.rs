@@ -71,13 +71,37 @@ impl State {
 
     pub fn naming(&self, id: NamespaceId, event: &Event) -> Naming {
         let with_person = self.supports(Feature::LatestWish).then(|| {
-            if event.tokens.len() < 2 || event.derivation.is_some() {
+            if event.derivation.is_some() || event.kind == EventKind::OptIn {
                 return SmallVec::new();
             }
-            let tokens: Vec<_> = event.tokens.iter().map(|token| token.subject.clone()).collect();
-            self.named_with_person(id, &tokens)
+            let tokens: SmallVec<_, 4> = event.subjects().cloned().collect();
+            let mut named = self.named_with_person(id, &tokens);
+            if event.list.is_none() && event.signal != Signal::Gpc {
+                for SubjectToken { token, .. } in &tokens {
+                    if !named.contains(token) && self.keeps_author(id, event, &tokens, *token) {
+                        named.push(*token);
+                    }
+                }
+            }
+            named
         });
         Naming { opt_in: self.named_by_opt_in(id, event), with_person }
+    }
+
+    /// Returns whether an opt-out of a person's own address or account leaves an earlier one's
+    /// author. A repeat has no event, and must have the same effect.
+    fn keeps_author(
+        &self,
+        id: NamespaceId,
+        event: &Event,
+        all: &[SubjectToken],
+        token: Token,
+    ) -> bool {
+        let own = self.records.get(&Key::new(id, token));
+        let mut earlier =
+            event.purposes.iter().filter_map(|name| own.repeatable(self.registry.id(name)?));
+        earlier.any(|one| one.companions() == Some(Companions::ALL))
+            && !self.web(id, all).may_be_shared(token)
     }
 
     /// Returns the tokens beside which a write names a personal identifier.

@@ -33,11 +33,12 @@ impl State {
                         // Another request may have named other people.
                         first.get_or_insert(record).revision() == record.revision()
                             && !self.is_denied(&web, purpose)
+                            && !self.would_speak_anew(&web, change.tokens, &record)
                     }
                     StatementKind::OptOut
                         if !with_person.contains(&subject.token)
                             && !record.is_anonymous()
-                            && Self::may_be_shared(&web, subject) =>
+                            && web.may_be_shared(subject.token) =>
                     {
                         false
                     }
@@ -114,13 +115,6 @@ impl State {
             }),
         };
         found.copied()
-    }
-
-    /// Returns whether it matters that a request names an identifier without a person. A built-in
-    /// placeholder has no links, and has its ordinary type when it is alone.
-    fn may_be_shared(web: &Web, subject: &SubjectToken) -> bool {
-        let found = web.find(subject.token).map(|id| &web.people[id]);
-        found.is_some_and(|one| !one.is_personal() || one.links.is_empty())
     }
 
     /// Returns whether any identifier in the web's check is denied on its own.

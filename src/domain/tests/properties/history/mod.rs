@@ -11,6 +11,7 @@ mod examples;
 mod explanations;
 mod model;
 mod periods;
+mod regressions;
 mod replicas;
 mod safety;
 mod steps;

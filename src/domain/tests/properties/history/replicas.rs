@@ -121,6 +121,8 @@ impl Watcher {
         let is_derived = event.follows.is_some() || event.derivation.is_some();
         let is_new_opt_out = event.kind == OptOut
             && event.signal != Signal::Gpc
+ // A row can repeat an old entry for some of its identifiers.
+ && (event.list.is_none() || event.tokens.len() == 1)
             && event.expressed_at.is_none_or(|at| at == event.received_at);
         for purpose in WATCHED {
             let name = purpose_name(purpose);

@@ -70,7 +70,11 @@ fn may_end_denial(before: &Model, after: &Model, step: &Step, check: &Check) -> 
     let was_allowed =
         |&purpose| before.reason(&Check { purpose, ..check.clone() }) != Reason::OptedOut;
     let keeps_nothing = erases && !children.is_empty() && children.iter().all(was_allowed);
-    corrects || changes_crowds || extends_consent || keeps_nothing || after.has_shared_mark(before)
+    corrects
+        || changes_crowds
+        || extends_consent
+        || keeps_nothing
+        || after.has_shared_choice(before, check.space)
 }
 
 fn keeps_denials(mut cluster: Cluster, history: &[Step]) -> Result<(), String> {

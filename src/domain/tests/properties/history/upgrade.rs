@@ -1,10 +1,10 @@
 //! Raises the feature level after a history at an earlier one.
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, namespace, token};
 use super::model::Model;
-use super::steps::{Action, Id, SPACES, Step};
+use super::steps::{Action, Id, SPACES, Space, Step};
 use super::{assert_all, checks, decision, seeds};
-use crate::{Decision, FEATURE_LEVEL, Mark};
+use crate::{Decision, Derivation, FEATURE_LEVEL};
 
 /// The last feature level that copied opt-outs along links.
 const COPYING_LEVEL: u32 = 19;
@@ -75,9 +75,7 @@ fn raise_from_level_18_to_19_changes_no_decision() {
 
 /// Returns whether level 19 loses links that the model has after a step.
 fn loses_links(step: &Step) -> bool {
-    step.request().is_some_and(|(_, ids, action)| {
-        matches!(action, Action::Mark(Mark::Shared)) || ids.len() > 1 && ids.contains(&Id::Loyalty)
-    })
+    step.request().is_some_and(|(_, ids, _)| ids.len() > 1 && ids.contains(&Id::Loyalty))
 }
 
 /// Plays the steps that mean the same at level 19 and in the model, and then raises the level.
@@ -93,6 +91,19 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
         }
         let (mut next_cluster, mut next_model) = (cluster.clone(), model.clone());
         let has_same_outcome = next_cluster.apply(step) == next_model.apply(step);
+        // Level 19 keeps nothing that still reaches an identifier through a shared number.
+        let events = &next_cluster.harness.events[cluster.harness.events.len()..];
+        let was_written = |(space, id): &(Space, Id)| {
+            let tokens = [*space, Space::Company].map(|issuer| token(issuer, *id).token);
+            events.iter().any(|event| {
+                matches!(event.derivation, Some(Derivation::Kept | Derivation::KeptPart))
+                    && event.namespace == Some(namespace(*space))
+                    && event.subjects().any(|one| tokens.contains(&one.token))
+            })
+        };
+        let has_same_outcome = has_same_outcome
+            && next_model.shared_marks() == 0
+            && next_model.newly_kept(&model).iter().all(was_written);
         next_model.join_rings(false);
         // Links from before the raise make no crowd.
         let mut raised = next_model.clone();

@@ -57,7 +57,7 @@ impl Companions {
 
 impl Statement {
     /// Returns the companions of an opt-in from feature level 19, or of an opt-out from level 20.
-    /// For an opt-out, they tell only whether it is anonymous.
+    /// An opt-out's tell only whether it is anonymous. An erasure has some if its token was shared.
     pub fn companions(&self) -> Option<Companions> {
         let bits = self.revision.get() >> REVISION_BITS;
         (bits & RECORDED != 0).then_some(Companions(bits & !RECORDED))

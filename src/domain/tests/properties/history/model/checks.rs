@@ -60,7 +60,7 @@ impl View<'_> {
             && model.overrides.iter().any(|(space, end)| *space == self.space && model.now < *end)
             && !self
                 .statements(token)
-                .any(|one| one.kind == Kind::Erasure && model.is_within(self.space, one.space))
+                .any(|one| one.kind.erases() && model.is_within(self.space, one.space))
     }
 }
 
@@ -70,7 +70,8 @@ impl<'a> Evaluation<'a> {
         let view = self.view;
         let may_receive = self.addresses.is_empty() || self.addresses.contains(&token);
         let blocks = view.statements(token).filter(|one| {
-            (one.kind == Kind::Erasure || one.kind.is_bounce() && may_receive)
+            (one.kind == Kind::Erasure
+                || (one.kind.is_bounce() || one.kind.erases()) && may_receive)
                 && one.purpose.covers(self.purpose)
                 && view.model.is_within(view.space, one.space)
                 && !self.consents(token).any(|own| own.kind == Kind::OptIn && own.revokes(one))

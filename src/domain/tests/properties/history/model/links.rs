@@ -2,7 +2,7 @@
 
 use super::super::steps::{Id, Outcome, SPACES, Space, Type};
 use super::lists::Imports;
-use super::{Model, Request, Statement, Token};
+use super::{Kind, Model, Request, Token};
 use crate::Mark;
 
 #[derive(Clone)]
@@ -26,10 +26,13 @@ impl Model {
             || self.links.iter().any(|new| before.links.iter().all(|old| old.ends != new.ends))
     }
 
-    /// Returns whether a child has shared a marked token since an earlier state. The mark then also
-    /// applies to the family's links.
-    pub fn has_shared_mark(&self, before: &Self) -> bool {
-        self.shared.difference(&before.shared).any(|token| self.marks.contains_key(token))
+    /// Returns whether a child has shared a token with a mark or an opt-in since an earlier state.
+    /// Those then also apply to the family's links.
+    pub fn has_shared_choice(&self, before: &Self, child: Space) -> bool {
+        let has_opt_in =
+            |token| before.statements.iter().any(|one| one.kind.opts_in() && one.holder == token);
+        let mut shared = self.shared.difference(&before.shared).filter(|one| one.space == child);
+        shared.any(|token| self.marks.contains_key(token) || has_opt_in(*token))
     }
 
     /// Returns the request's tokens in its namespace and, if it has values, in the children.
@@ -94,11 +97,22 @@ impl Model {
         self.links = links;
     }
 
-    /// Like [`Self::delete_links`], for the opt-ins that depend on a link to their author.
-    pub(super) fn cut_authors(&mut self, is_cut: impl Fn(Space, [Token; 2]) -> bool) {
+    /// Deletes the opt-ins of authors whom a namespace has separated from their holders. Rule 5
+    /// also ends in a relative, unless another request has linked the two.
+    pub(super) fn cut_authors(&mut self, within: Space, is_cut: impl Fn([Token; 2]) -> bool) {
         let mut statements = std::mem::take(&mut self.statements);
-        statements.retain(|Statement { space, holder, author, .. }| {
-            author.is_none_or(|one| !is_cut(*space, [*holder, one].map(|end| self.resolve(end))))
+        statements.retain(|one| {
+            let Some(author) = one.author else { return true };
+            let ends = [one.holder, author].map(|end| self.resolve(end));
+            let mut links = self.links.iter().filter(|link| link.imports.is_none());
+            let is_linked = links.any(|link| {
+                !self.is_within(link.space(), within)
+                    && link.ends.iter().all(|end| ends.contains(&self.resolve(*end)))
+            });
+            let is_related = self.root(one.space) == self.root(within);
+            !(is_cut(ends)
+                && (self.is_within(one.space, within)
+                    || is_related && one.kind == Kind::AccountOptIn && !is_linked))
         });
         self.statements = statements;
     }
@@ -130,7 +144,7 @@ impl Model {
             is_affected(space, ends) && !(together && ends.iter().all(|end| named.contains(end)))
         };
         self.delete_links(is_cut);
-        self.cut_authors(is_cut);
+        self.cut_authors(request.space, |ends| is_cut(request.space, ends));
         if together {
             self.link(&before.without_placeholders(request), None);
             let people = named.iter().flat_map(|token| view.person(*token));
@@ -152,8 +166,9 @@ impl Model {
     pub(super) fn set_mark(&mut self, request: Request, mark: Mark) -> Outcome {
         let token = request.tokens()[0];
         let view = self.view(request.space, &[]);
-        let ends_crowd = mark == Mark::Personal && view.is_crowd(view.resolve(token));
-        if mark == self.marks.get(&token).copied().unwrap_or(Mark::Personal) && !ends_crowd {
+        let is_doubted = view.is_crowd(view.resolve(token)) || self.reused.contains(&token);
+        let ends_doubt = mark == Mark::Personal && is_doubted;
+        if mark == self.marks.get(&token).copied().unwrap_or(Mark::Personal) && !ends_doubt {
             return Err("LINK_INVALID");
         }
         if mark == Mark::Placeholder {
@@ -161,6 +176,7 @@ impl Model {
             let _ = self.unlink(request, false, false);
         }
         self.marks.insert(token, mark);
+        self.reused.remove(&token);
         Ok(())
     }
 }

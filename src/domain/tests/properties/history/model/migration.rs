@@ -1,8 +1,9 @@
 //! "Migration": what remains of a history from before feature level 20.
 
-use super::super::steps::Type;
+use super::super::steps::{Id, Space, Type};
 use super::links::Link;
 use super::{Kind, Model, Statement};
+use crate::Mark;
 
 impl Model {
     /// Links all members of each ring, which does not record its requests. `of_lists` also joins
@@ -31,6 +32,19 @@ impl Model {
                 }
             }
         }
+    }
+
+    /// Returns the number of identifiers that are marked as shared, which level 19 also unlinks.
+    pub fn shared_marks(&self) -> usize {
+        self.marks.values().filter(|mark| **mark == Mark::Shared).count()
+    }
+
+    /// Returns the namespace and the identifier of each opt-out that the last step has kept.
+    pub fn newly_kept(&self, before: &Self) -> Vec<(Space, Id)> {
+        let key = |one: &Statement| (one.space, one.holder, one.kind, one.purpose, one.at);
+        let is_new = |one: &&Statement| before.statements.iter().all(|old| key(old) != key(one));
+        let kept = self.statements.iter().filter(|one| one.kind.is_kept()).filter(is_new);
+        kept.map(|one| (one.space, one.holder.id)).collect()
     }
 
     /// An opt-out on a number is anonymous, unless another identifier has the same event. An opt-in

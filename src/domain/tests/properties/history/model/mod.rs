@@ -34,6 +34,8 @@ enum Kind {
     /// A kept part of a broader opt-out, which an opt-in to any ancestor revokes.
     KeptPart,
     Erasure,
+    /// The erasure of an identifier that several people used.
+    SharedErasure,
     OptIn,
     /// An account's opt-in that counts for its address or number (rule 5).
     AccountOptIn,
@@ -51,6 +53,10 @@ impl Kind {
 
     fn is_kept(self) -> bool {
         matches!(self, Self::Kept | Self::KeptPart)
+    }
+
+    fn erases(self) -> bool {
+        matches!(self, Self::Erasure | Self::SharedErasure)
     }
 
     fn is_bounce(self) -> bool {
@@ -129,6 +135,8 @@ pub struct Model {
     /// The links, with the most recently named one last.
     links: Vec<links::Link>,
     marks: BTreeMap<Token, Mark>,
+    /// The numbers that an erased person shared with another, until they are marked.
+    reused: BTreeSet<Token>,
     regions: BTreeMap<Token, Region>,
     /// The children of `Company`.
     children: BTreeSet<Space>,
@@ -160,7 +168,7 @@ impl Model {
             Step::Override(space, hours) => self.overrides.push((space, self.now + hours * HOUR)),
             Step::Wait(hours) => self.now += hours * HOUR,
         }
-        self.end_account_opt_ins();
+
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::super::steps::{IDS, Purpose, SPACES, Space, Type};
+use super::super::steps::{IDS, Id, Purpose, SPACES, Space, Type};
 use super::opt_outs::Evaluation;
 use super::view::View;
 use super::{Kind, Model, Request, Statement, Token};
@@ -28,7 +28,6 @@ impl Model {
 
     /// Gives each identifier the opt-outs that denied it alone `before`, and no longer do.
     pub(super) fn keep(&mut self, before: &Self) {
-        self.end_account_opt_ins();
         // The parent comes first, because its kept opt-outs count in the children.
         for space in SPACES {
             let earlier = before.view(space, &[]);
@@ -46,8 +45,7 @@ impl Model {
     pub(super) fn detach(&mut self, space: Space) {
         let before = self.clone();
         self.children.remove(&space);
-        self.statements.retain(|one| one.space != space || one.holder.space == space);
-        self.deleted_at.retain(|(owner, holder), _| *owner != space || holder.space == space);
+
         self.keep(&before);
     }
 
@@ -78,13 +76,17 @@ impl Model {
                     if deletes {
                         self.forget(space, holder);
                     }
-                    let at = self.now;
+                    let kind = view.kind_of_erasure(view.resolve(holder));
+                    // It replaces an earlier one.
+                    self.statements.retain(|one| {
+                        !(one.kind.erases() && (one.space, one.holder) == (space, holder))
+                    });
                     self.statements.push(Statement::new(
                         space,
                         holder,
-                        Kind::Erasure,
+                        kind,
                         Purpose::All,
-                        at,
+                        self.now,
                     ));
                 }
             }
@@ -107,8 +109,16 @@ impl Model {
         self.entries
             .retain(|entry| (entry.statement.space, entry.statement.holder) != (space, holder));
         let resolved = self.resolve(holder);
-        let within = SPACES.map(|owner| self.is_within(owner, space));
-        self.cut_authors(|owner, ends| within[owner as usize] && ends.contains(&resolved));
+        let view = self.view(space, &[]);
+        let number = view.token(Id::Phone);
+        if view.neighbors(resolved).any(|other| other == number)
+            && view.users(number).len() > 1
+            && !self.is_unshared(space, Id::Phone)
+        {
+            self.reused.insert(Token { space, id: Id::Phone });
+        }
+        self.reused.remove(&holder);
+        self.cut_authors(space, |ends| ends.contains(&resolved));
         self.delete_links(|owner, ends| owner == space && ends.contains(&resolved));
         if holder.space == space {
             self.regions.remove(&holder);
@@ -118,7 +128,7 @@ impl Model {
 
     /// Returns whether a holder was erased and has no opt-in of its own. Rows do not link it.
     pub(super) fn is_forgotten(&self, space: Space, holder: Token) -> bool {
-        self.held_by(space, holder).any(|one| one.kind == Kind::Erasure)
+        self.held_by(space, holder).any(|one| one.kind.erases())
             && !self.held_by(space, holder).any(|one| one.kind == Kind::OptIn)
     }
 
@@ -141,20 +151,22 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
     let stays_allowed = |part, opt_out: &Statement| {
         before(part).consents(old).any(|own| own.kind == Kind::OptIn && own.revokes(opt_out))
     };
+    let stays_anonymous = |opt_out: &Statement| {
+        let had_it = |one: &Token| *one == earlier.resolve(opt_out.holder);
+        opt_out.is_anonymous && (had_it(&old) || earlier.hashes(old).iter().any(had_it))
+    };
     let mut kept: Vec<Statement> = Vec::new();
     for purpose in NONESSENTIAL {
         let mut opt_outs = before(purpose).opt_outs(old);
-        opt_outs.sort_by_key(|one| Reverse(one.at));
+        opt_outs.sort_by_key(|one| Reverse((one.at, stays_anonymous(one))));
         for opt_out in opt_outs {
             let denied = |part| before(part).opt_outs(old).iter().any(|one| one.at == opt_out.at);
             let mut parts = NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
             if !parts.all(|part| denied(part) || stays_allowed(part, opt_out)) {
                 continue;
             }
-            let had_it = |one: &Token| *one == earlier.resolve(opt_out.holder);
             let part = Statement {
-                is_anonymous: opt_out.is_anonymous
-                    && (had_it(&old) || earlier.hashes(old).iter().any(had_it)),
+                is_anonymous: stays_anonymous(opt_out),
                 ..Statement::new(earlier.space, holder, Kind::KeptPart, purpose, opt_out.at)
             };
             // An opt-in to an ancestor that left the opt-out in effect must not revoke its part.
@@ -194,6 +206,16 @@ impl Statement {
 }
 
 impl View<'_> {
+    fn kind_of_erasure(&self, token: Token) -> Kind {
+        let was_shared = |one: &Statement| {
+            one.kind == Kind::SharedErasure && self.model.is_within(self.space, one.space)
+        };
+        let is_shared = self.is_placeholder(token)
+            || !self.is_personal(token) && self.users(token).len() > 1
+            || self.statements(token).any(was_shared);
+        if is_shared { Kind::SharedErasure } else { Kind::Erasure }
+    }
+
     /// Returns an identifier's person, and the numbers and custom IDs that nobody else uses.
     fn erased_with(&self, named: Token) -> Vec<Token> {
         let is_exclusive = |token: &Token| {

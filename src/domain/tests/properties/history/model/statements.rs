@@ -44,12 +44,15 @@ impl Model {
         region: Option<Region>,
     ) {
         for opt_out in self.statements_of(request, Kind::OptOut, purpose, at) {
+            let view = self.view(request.space, request.ids);
+            let holder = view.resolve(opt_out.holder);
+            let is_personal = view.is_personal(holder) && view.links(holder).next().is_some();
             self.delete(request.space, opt_out.holder, |old| {
                 matches!(old.kind, Kind::OptIn | Kind::Pending)
                     && (old.purpose, old.until) == (purpose, None)
                     && old.at <= at
             });
-            self.add_opt_out(opt_out);
+            self.add_opt_out(opt_out, is_personal);
         }
         self.set_region(request, region.filter(|region| *region != Region::Texas));
         self.share_and_link(request);
@@ -73,13 +76,14 @@ impl Model {
         self.share_and_link(request);
     }
 
-    /// A holder has its last opt-out of a purpose, which is anonymous if any of them was.
-    fn add_opt_out(&mut self, mut opt_out: Statement) {
+    /// A holder has its last opt-out of a purpose, which is anonymous if any of them was. A
+    /// linked personal identifier keeps the author of its first.
+    fn add_opt_out(&mut self, mut opt_out: Statement, is_personal: bool) {
         let key = |one: &Statement| (one.space, one.holder, one.kind, one.purpose);
         let own = key(&opt_out);
         for old in self.statements.extract_if(.., |one| key(one) == own) {
             opt_out.at = opt_out.at.max(old.at);
-            opt_out.is_anonymous |= old.is_anonymous;
+            opt_out.is_anonymous = old.is_anonymous || opt_out.is_anonymous && !is_personal;
             opt_out.named.extend(old.named);
         }
         self.statements.push(opt_out);
@@ -147,21 +151,6 @@ impl Model {
             is_same(old) || is_confirmed && old.purpose == purpose
         });
         self.statements.push(opt_in);
-    }
-
-    /// Rule 5: an account's opt-in counts for another identifier only while their link lasts.
-    pub(super) fn end_account_opt_ins(&mut self) {
-        let mut statements = std::mem::take(&mut self.statements);
-        statements.retain(|one| {
-            let (Kind::AccountOptIn, Some(account)) = (one.kind, one.author) else {
-                return true;
-            };
-            let account = self.resolve(account);
-            let view = self.view(one.space, &[]);
-            let mut links = view.links(self.resolve(one.holder));
-            links.any(|(other, link)| other == account && link.imports.is_none())
-        });
-        self.statements = statements;
     }
 
     /// "Double opt-in": an earlier preference stays in effect, and nothing is linked.

@@ -2,7 +2,7 @@
 
 use super::super::steps::{Id, Space, Type};
 use super::links::Link;
-use super::{Model, Statement, Token};
+use super::{Kind, Model, Statement, Token};
 use crate::Mark;
 
 /// The most accounts of an address, or addresses of an account, that is not a crowd.
@@ -56,7 +56,10 @@ impl Model {
         let mut statements = std::mem::take(&mut view.statements);
         statements.retain(|(holder, one)| {
             one.author.is_none_or(|author| {
-                view.neighbors(*holder).any(|other| other == view.resolve(author))
+                view.links(*holder).any(|(other, link)| {
+                    other == view.resolve(author)
+                        && (one.kind == Kind::OptIn || link.imports.is_none())
+                })
             })
         });
         view.statements = statements;

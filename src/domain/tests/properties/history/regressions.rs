@@ -1,0 +1,137 @@
+//! Rare histories that the default number of random ones does not find.
+
+use super::cluster::Cluster;
+use super::coverage::Coverage;
+use super::examples::{EXPIRING, PLAIN};
+use super::steps::Action::{
+    AppendIfNew, AskToConfirm, DatedOptOut, Erase, Import, Link, Mark, OptIn, OptOut, OptOutExcept,
+    Signal,
+};
+use super::steps::Id::{Account, Device, Digits, Email, Loyalty, OtherAccount, Phone, WorkEmail};
+use super::steps::List::Crm;
+use super::steps::Purpose::{All, Mail, Marketing, Sms};
+use super::steps::Space::{Brand, Company, Shop};
+use super::steps::Step::{Attach, ByToken, ByValue, Detach, Wait};
+use super::steps::{Ago, Step, Terms};
+use crate::Mark::{Placeholder, Shared};
+
+const BACKDATED: Terms = Terms { expressed: Some(Ago(30)), ..PLAIN };
+
+#[track_caller]
+fn assert_matches_model(history: &[Step]) {
+    let start = Cluster::at_level(crate::FEATURE_LEVEL);
+    assert_eq!(super::compare(start, history, &mut Coverage::new()), Ok(()));
+}
+
+#[test]
+fn backdated_opt_in_leaves_the_exception_of_an_opt_out() {
+    assert_matches_model(&[
+        ByValue(Shop, vec![Account], OptOutExcept(All, Sms)),
+        ByValue(Shop, vec![Account], OptIn(Sms, BACKDATED)),
+    ]);
+}
+
+#[test]
+fn anonymous_opt_out_is_kept_beside_a_newer_one_of_a_user() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Digits], OptOut(All, None)),
+        ByValue(Company, vec![Phone, Email], OptOut(All, None)),
+        Detach(Brand),
+        ByValue(Brand, vec![WorkEmail], OptIn(Mail, BACKDATED)),
+        ByValue(Brand, vec![Phone, WorkEmail], Link),
+    ]);
+}
+
+#[test]
+fn opt_out_is_kept_beside_a_newer_part_that_more_opt_ins_revoke() {
+    assert_matches_model(&[
+        ByValue(Brand, vec![Email], DatedOptOut(Sms, Ago(9))),
+        Attach(Shop),
+        ByValue(Shop, vec![Phone, Email], OptOut(All, None)),
+        Detach(Brand),
+        ByValue(Brand, vec![Phone], OptIn(Marketing, PLAIN)),
+    ]);
+}
+
+#[test]
+fn erased_identifier_keeps_nothing_under_the_token_of_the_parent() {
+    let erase = |related| Erase { linked: true, related };
+    assert_matches_model(&[
+        ByToken(Company, vec![Account], Signal),
+        ByValue(Shop, vec![Account], erase(true)),
+        Attach(Shop),
+        ByValue(Company, vec![Account], Import(Crm, Sms, None)),
+        ByValue(Company, vec![Account], erase(false)),
+        ByValue(Shop, vec![Account, Device], Link),
+    ]);
+}
+
+#[test]
+fn linked_erasure_spares_a_shared_account() {
+    assert_matches_model(&[
+        Attach(Shop),
+        ByValue(Shop, vec![Account], Mark(Shared)),
+        ByToken(Brand, vec![Account, WorkEmail, Phone], Link),
+        ByValue(Shop, vec![Account], OptIn(Mail, PLAIN)),
+        ByToken(Shop, vec![Phone], Erase { linked: true, related: false }),
+    ]);
+}
+
+#[test]
+fn opt_in_under_an_unshared_token_revokes_no_outdated_notice() {
+    assert_matches_model(&[
+        ByToken(Brand, vec![Email], AppendIfNew(Crm, Sms, Some(Ago(30)))),
+        ByToken(Shop, vec![Email], OptIn(Sms, PLAIN)),
+        Attach(Shop),
+        ByValue(Brand, vec![Email], OptOut(Sms, None)),
+    ]);
+}
+
+#[test]
+fn check_of_an_unshared_token_joins_its_links_with_those_of_the_family() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Account, Email], Link),
+        ByValue(Shop, vec![Email, WorkEmail], Import(Crm, All, None)),
+        ByToken(Shop, vec![Email], OptIn(Marketing, PLAIN)),
+        Attach(Shop),
+    ]);
+}
+
+#[test]
+fn sharing_a_placeholder_ends_the_notices_that_came_through_it() {
+    assert_matches_model(&[
+        Attach(Shop),
+        ByToken(Brand, vec![Account], OptOut(Sms, None)),
+        ByValue(Shop, vec![OtherAccount], Mark(Placeholder)),
+        ByValue(Brand, vec![OtherAccount, Account], Link),
+        ByValue(Brand, vec![Email, OtherAccount], Link),
+        ByValue(Shop, vec![OtherAccount], OptOut(Mail, None)),
+    ]);
+}
+
+#[test]
+fn account_does_not_speak_for_an_unconfirmed_address_that_has_notices_under_two_tokens() {
+    assert_matches_model(&[
+        ByToken(Company, vec![Email, Account], OptOut(Marketing, None)),
+        ByValue(Brand, vec![Email], AskToConfirm(Marketing)),
+        ByToken(Brand, vec![Account], OptIn(Mail, PLAIN)),
+    ]);
+}
+
+#[test]
+fn opt_out_is_the_reason_after_the_consent_of_an_account_has_ended() {
+    assert_matches_model(&[
+        ByValue(Shop, vec![Account, Email], OptOut(Mail, None)),
+        ByValue(Shop, vec![Account], OptIn(Marketing, EXPIRING)),
+        Wait(24),
+    ]);
+}
+
+#[test]
+fn repeated_signal_does_not_become_anonymous() {
+    assert_matches_model(&[
+        ByValue(Shop, vec![Loyalty, Account], Signal),
+        ByValue(Shop, vec![Account], OptIn(Marketing, PLAIN)),
+        ByValue(Shop, vec![Loyalty], Signal),
+    ]);
+}
