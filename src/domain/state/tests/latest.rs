@@ -92,6 +92,17 @@ fn stop_reaches_both_users_of_a_number_after_an_upgraded_household_is_separated(
 }
 
 #[test]
+fn stop_from_before_the_upgrade_survives_the_opt_out_of_one_user() {
+    let mut family = Family::at_level(19);
+    family.set(OptOut, "solo", NUMBER, "marketing");
+    family.upgrade();
+    family.opt_in("solo", "bob@", 0);
+    family.set(OptOut, "solo", ADA, "marketing");
+    assert!(family.link("solo", BOB));
+    assert_eq!(family.denied("bob@"), "solo");
+}
+
+#[test]
 fn upgraded_device_follows_its_owner_and_passes_nothing_back() {
     let mut family = Family::at_level(19);
     assert!(family.link("solo", "ada d:tv") && family.link("solo", "bob d:tv"));

@@ -149,6 +149,7 @@ impl State {
                     && !one.is_from_account()
                     && one.purpose() == part
                     && one.is_newer_than(lost)
+                    && check.is_valid(one, part)
             })
         };
         let is_allowed =

@@ -9,7 +9,7 @@ use std::slice::from_ref;
 
 use super::derived::{Derived, Source};
 use super::search::Depth;
-use super::web::{Notice, Starts, Web};
+use super::web::{Edge, Notice, Starts, Web};
 use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Origin, People};
 use crate::registry::PurposeId;
 use crate::state::preferences::store::record::StatementKind;
@@ -60,12 +60,16 @@ impl State {
         if !numbers.is_empty() {
             web = self.web_around(id, &[&starts[..], &numbers].concat(), Depth::Write);
         }
-        let open = web.edges.iter().filter(|edge| web.find(edge.to.token).is_none());
+        let is_followed = |edge: &Edge| {
+            web.find(edge.to.token)
+                .is_some_and(|to| web.people.linked(edge.from).any(|id| id == to))
+        };
+        let open = web.edges.iter().filter(|edge| !is_followed(edge));
         let open: BTreeSet<Id> = open.map(|edge| edge.from).collect();
         for one in 0..web.people.identifiers.len() {
-            let leads_on = |other: &Id| web.people[*other].reaches_users() && open.contains(other);
-            let is_complete =
-                !open.contains(&one) && !web.people.attached(one).iter().any(leads_on);
+            let leads_on = |other: Id| web.people[other].reaches_users() && open.contains(&other);
+            let mut around = web.people.attached(one).into_iter().chain(web.people.linked(one));
+            let is_complete = !open.contains(&one) && !around.any(leads_on);
             // Another search would stop at the limit too.
             if is_complete || web.is_truncated {
                 visit(&web, one);

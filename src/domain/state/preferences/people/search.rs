@@ -230,6 +230,7 @@ impl<'s> Search<'s> {
             let key = Key::new(partition, token);
             for record in stored.all() {
                 match record {
+                    Record::Statement(one) if stored.is_superseded(one) => {}
                     Record::Statement(one) => self.add(id, (key, owner, origin), one, trust),
                     Record::Tombstone(one) => {
                         if let Some(lifted) = one.lifted() {

@@ -65,7 +65,8 @@ impl State {
         let web = self.web_of_unlink(id, &unlink.tokens);
         let is_common = |address: &Id| {
             let edges = web.edges_of(*address).filter(|edge| edge.revision.is_some());
-            let accounts = edges.filter(|edge| edge.kind == Kind::Account);
+            let accounts = edges
+                .filter(|edge| edge.kind == Kind::Account && self.is_within(edge.namespace, id));
             let sides =
                 accounts.filter_map(|edge| Some(web.named.contains(&web.find(edge.to.token)?)));
             web.people[*address].kind == Kind::Email

@@ -20,6 +20,7 @@ impl State {
         let updates = Update::all(&self.registry, event)?;
         let mut opt_ins: Vec<_> = updates.iter().map(Update::as_stated).collect();
         opt_ins.retain(Statement::opts_in);
+        let named = self.named_by_opt_in(id, event).unwrap_or_default();
         let ends = self.ends(id, tokens);
         let persons = ends.iter().filter(|end| end.is_personal);
         let mut authors: Vec<_> = persons.map(|end| end.tokens[0].token.bytes).collect();
@@ -36,7 +37,7 @@ impl State {
                     || !is_anonymous
                         && (end.kind != Kind::Device || deciding == Some(&holder.identifier_type))
                 {
-                    record.set_companions(Companions::beside(tokens, holder));
+                    record.set_companions(Companions::beside(&named, holder));
                     for &author in &authors {
                         self.add_consent(
                             id,

@@ -204,8 +204,8 @@ impl Records {
         }
     }
 
-    /// Stores an opt-out by its date. It stays anonymous once any opt-out of its purpose was. Of
-    /// browser signals, only the first counts.
+    /// Stores an opt-out by its date. It stays anonymous once any opt-out of its purpose may have
+    /// been. Of browser signals, only the first counts.
     fn put_opt_out(
         &mut self,
         registry: &Registry,
@@ -219,7 +219,9 @@ impl Records {
         let earlier = Statement::newest(earlier);
         let is_anonymous = match earlier {
             Some(first) if new.is_signal() && first.companions().is_some() => first.is_anonymous(),
-            _ => is_anonymous || earlier.is_some_and(|old| old.is_anonymous()),
+            _ => {
+                is_anonymous || earlier.is_some_and(|old| old.companions() != Some(Companions::ALL))
+            }
         };
         let companions = if is_anonymous { Companions::NONE } else { Companions::ALL };
         new.set_companions(companions);
@@ -269,8 +271,13 @@ impl Records {
                     let mut record = update.derived_record(own, derivation);
                     let is_kept = matches!(derivation, Derivation::Kept | Derivation::KeptPart);
                     // A shared number must not pass on what it has kept from one of its users.
-                    if is_kept && naming.with_person.is_some() && !event.from_parent {
-                        record.set_companions(Companions::KEPT);
+                    if is_kept && naming.with_person.is_some() {
+                        let is_anonymous = event.from_parent;
+                        record.set_companions(if is_anonymous {
+                            Companions::NONE
+                        } else {
+                            Companions::KEPT
+                        });
                     }
                     self.put(key, record);
                 } else if update.applies(registry, own) {

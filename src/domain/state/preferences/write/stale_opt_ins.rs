@@ -3,8 +3,10 @@
 //! A request can be delayed for any length of time. It must not revoke an opt-out that was made in
 //! the meantime, because the sender could not have known about that opt-out.
 
+use smallvec::SmallVec;
+
 use super::change::SubjectChange;
-use crate::decision::{Author, Choice, ChoiceKind, Denial};
+use crate::decision::{Author, Choice, ChoiceKind, Denial, Kind};
 use crate::state::State;
 use crate::{
     change::OverrideTerms,
@@ -12,6 +14,7 @@ use crate::{
     feature::Feature,
     ids::Millis,
     limits,
+    names::IdentifierType,
     registry::PurposeId,
     rejection::Rejection,
     token::SubjectToken,
@@ -25,6 +28,21 @@ pub(crate) struct SeenHistory {
     /// Whether the sender has also seen all of the subject's events, regardless of their
     /// timestamps.
     pub(crate) all_events: bool,
+}
+
+/// Returns a request's tokens with each ambiguous one, which comes last, after every identifier to
+/// which it may belong.
+fn regrouped(set: &SetPreference) -> SmallVec<SubjectToken, 4> {
+    let (own, ambiguous) = set.tokens.split_at(set.recorded_tokens().len());
+    let tokens = SubjectToken::identifiers(own).flat_map(|identifier| {
+        let kind = Kind::of(&identifier[0].identifier_type);
+        let belongs = move |one: &&SubjectToken| {
+            kind != Kind::Email
+                && (kind == Kind::Phone) == (one.identifier_type == IdentifierType::PHONE)
+        };
+        identifier.iter().chain(ambiguous.iter().filter(belongs))
+    });
+    tokens.cloned().collect()
 }
 
 impl State {
@@ -67,7 +85,7 @@ impl State {
         if !self.supports(Feature::LatestWish) {
             return self.legacy_check_opt_in(namespace, set, opt_in, seen, needs_expressed_at);
         }
-        let web = self.web(namespace, &set.tokens);
+        let web = self.web(namespace, &regrouped(set));
         let names_person = web.named.iter().any(|id| web.people[*id].is_personal());
         for named in web.named.chunks(1) {
             let check = web.check(self, named, self.log_time);

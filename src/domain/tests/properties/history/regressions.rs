@@ -5,7 +5,7 @@ use super::coverage::Coverage;
 use super::examples::{EXPIRING, PLAIN};
 use super::steps::Action::{
     AppendIfNew, AskToConfirm, DatedOptOut, Erase, Import, Link, Mark, OptIn, OptOut, OptOutExcept,
-    Signal,
+    Signal, Unlink,
 };
 use super::steps::Id::{Account, Device, Digits, Email, Loyalty, OtherAccount, Phone, WorkEmail};
 use super::steps::List::Crm;
@@ -133,5 +133,69 @@ fn repeated_signal_does_not_become_anonymous() {
         ByValue(Shop, vec![Loyalty, Account], Signal),
         ByValue(Shop, vec![Account], OptIn(Marketing, PLAIN)),
         ByValue(Shop, vec![Loyalty], Signal),
+    ]);
+}
+
+#[test]
+fn opt_in_of_an_account_does_not_return_with_a_link_of_a_relative() {
+    let unlink = Unlink { keep_opt_outs: false, together: false };
+    assert_matches_model(&[
+        ByValue(Brand, vec![Email, Account], Link),
+        ByValue(Company, vec![Email], OptOut(Mail, None)),
+        ByValue(Company, vec![Account], OptIn(Mail, PLAIN)),
+        ByValue(Brand, vec![Email], unlink),
+        ByValue(Brand, vec![Email, Account], Link),
+    ]);
+}
+
+#[test]
+fn notice_does_not_hide_that_an_account_has_spoken_for_its_number() {
+    assert_matches_model(&[
+        ByToken(Shop, vec![OtherAccount, Phone], Signal),
+        ByToken(Shop, vec![OtherAccount], OptIn(Sms, PLAIN)),
+        ByToken(Shop, vec![Email], OptOut(Sms, None)),
+        ByValue(Shop, vec![Email, Phone], Link),
+    ]);
+}
+
+#[test]
+fn repeated_opt_in_of_an_account_speaks_for_its_address() {
+    assert_matches_model(&[
+        ByToken(Shop, vec![Account, Email], OptOut(Marketing, None)),
+        Wait(1),
+        ByToken(Shop, vec![Account, Phone], OptIn(Mail, PLAIN)),
+        ByValue(Shop, vec![Account], OptIn(Mail, Terms { expressed: Some(Ago(2)), ..PLAIN })),
+    ]);
+}
+
+#[test]
+fn departure_keeps_the_newer_of_two_opt_outs() {
+    assert_matches_model(&[
+        ByValue(Brand, vec![Device], OptIn(All, EXPIRING)),
+        ByValue(Company, vec![Device], Import(Crm, Sms, Some(Ago(9)))),
+        ByToken(Company, vec![Device], OptOut(Sms, None)),
+        Wait(22),
+        Detach(Brand),
+    ]);
+}
+
+#[test]
+fn write_at_the_edge_of_a_search_ends_no_notice() {
+    assert_matches_model(&[
+        ByValue(Shop, vec![Account], Mark(Shared)),
+        ByValue(Shop, vec![Device, Loyalty], Link),
+        ByValue(Shop, vec![Loyalty], Signal),
+        ByValue(Shop, vec![Phone, Loyalty], Link),
+        ByValue(Shop, vec![Phone, Device, Account], Link),
+        ByValue(Shop, vec![Account], OptOut(Mail, None)),
+    ]);
+}
+
+#[test]
+fn opt_out_of_ten_digits_does_not_reject_the_opt_in_of_another_identifier() {
+    assert_matches_model(&[
+        ByValue(Shop, vec![Digits], OptOut(Sms, None)),
+        ByValue(Shop, vec![Email, Phone], OptIn(Sms, PLAIN)),
+        ByValue(Shop, vec![Phone, Account], OptIn(Sms, BACKDATED)),
     ]);
 }

@@ -57,6 +57,14 @@ impl<'a> SubjectRecords<'a> {
         self.at(purpose).filter(|record| !record.opts_in()).or_else(|| self.selected(separate))
     }
 
+    /// Returns whether a revoked opt-out has been followed by another at feature level 20.
+    pub fn is_superseded(self, record: &Statement) -> bool {
+        record.layer() == Layer::Separate
+            && self.at(record.purpose()).is_some_and(|latest| {
+                latest != record && latest.opts_out() && latest.companions().is_some()
+            })
+    }
+
     /// Returns the active records of exactly this purpose, in all layers.
     pub(crate) fn of_purpose(self, purpose: PurposeId) -> impl Iterator<Item = &'a Statement> {
         // Every check calls this several times, and the purpose rules out the most records.

@@ -149,9 +149,15 @@ impl Model {
             self.link(&before.without_placeholders(request), None);
             let people = named.iter().flat_map(|token| view.person(*token));
             for address in people.filter(|token| token.id.kind() == Type::Email) {
-                let accounts = view.neighbors(address).filter(|one| one.id.kind() == Type::Account);
+                let own = view
+                    .links(address)
+                    .filter(|(_, link)| before.is_within(link.space(), request.space));
+                let accounts = own.map(|(one, _)| one).filter(|one| one.id.kind() == Type::Account);
                 let sides: Vec<_> = accounts.map(|account| named.contains(&account)).collect();
-                if sides.contains(&true) && sides.contains(&false) {
+                if sides.contains(&true)
+                    && sides.contains(&false)
+                    && before.is_within(request.space, address.space)
+                {
                     self.marks.insert(Token { space: request.space, ..address }, Mark::Shared);
                 }
             }
