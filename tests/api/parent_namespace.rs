@@ -101,8 +101,14 @@ async fn large_parent_opt_out_reaches_every_child() {
         request_id: request_id(),
         ..SetOptOutRequest::default()
     };
-    let first = node.preferences().set_opt_out(out.clone()).await;
-    let retried = node.preferences().set_opt_out(out).await;
+    // A debug build needs seconds for this write.
+    let patient = || {
+        let mut request = tonic::Request::new(out.clone());
+        request.set_timeout(std::time::Duration::from_mins(1));
+        request
+    };
+    let first = node.preferences().set_opt_out(patient()).await;
+    let retried = node.preferences().set_opt_out(patient()).await;
     assert_eq!(first.unwrap().into_inner().event_id, retried.unwrap().into_inner().event_id);
     for namespace in children {
         let history = ListEventsRequest {

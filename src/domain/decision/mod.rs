@@ -155,7 +155,8 @@ impl<'a> Check<'a> {
     /// bounce. Among equals, it is one that the denied identifier has itself.
     pub fn weightiest(denials: impl IntoIterator<Item = Denial<'a>>) -> Option<Denial<'a>> {
         denials.into_iter().max_by_key(|Denial { choice, holder, denied, purpose, .. }| {
-            let is_own = holder == denied && choice.origin == Origin::Here;
+            let is_own =
+                holder == denied && choice.origin == Origin::Here && !choice.record.is_notice();
             let is_exact = choice.purpose() == *purpose;
             (
                 choice.kind != ChoiceKind::Bounce,

@@ -27,6 +27,8 @@ struct AcknowledgedPreference {
     at: Moment,
     /// The subject tokens that the preference applies to.
     names: Vec<Token>,
+    /// Those of `names` that its request had.
+    holders: Vec<Token>,
     scope: PurposeName,
     change: Change,
     signalled: bool,
@@ -36,14 +38,17 @@ struct OptOutChecker {
     /// Whether an opt-out also covers the person's linked identifiers and the ancestors of its
     /// purpose.
     person_wide: bool,
+    /// Whether an opt-out ends for everyone once its holders have opted in, and the narrower choice
+    /// of one request wins.
+    has_latest_wish: bool,
     preferences: Vec<AcknowledgedPreference>,
     /// Groups of tokens that appeared in the same request and therefore belong to one person.
     persons: Vec<Vec<Token>>,
 }
 
 impl OptOutChecker {
-    fn new(person_wide: bool) -> Self {
-        Self { person_wide, preferences: Vec::new(), persons: Vec::new() }
+    fn new(person_wide: bool, has_latest_wish: bool) -> Self {
+        Self { person_wide, has_latest_wish, preferences: Vec::new(), persons: Vec::new() }
     }
 
     /// Links `tokens` as one person. Existing opt-outs are extended to each newly linked token,
@@ -92,6 +97,7 @@ impl OptOutChecker {
         self.preferences.extend(scopes.iter().map(|scope| AcknowledgedPreference {
             at,
             names: tokens.iter().map(|subject| subject.token).collect(),
+            holders: tokens.iter().map(|subject| subject.token).collect(),
             scope: scope.clone(),
             change,
             signalled: false,
@@ -109,6 +115,7 @@ impl OptOutChecker {
                     self.preferences.push(AcknowledgedPreference {
                         at,
                         names: vec![token],
+                        holders: vec![token],
                         scope: scope.clone(),
                         change: Change::OptOut,
                         signalled: true,
@@ -132,7 +139,7 @@ impl OptOutChecker {
         self.preferences.iter().any(|opt_in| {
             opt_in.change == Change::OptIn
                 && opt_in.names.contains(&name)
-                && opt_in.at > out.at
+                && (opt_in.at > out.at || self.has_latest_wish && opt_in.at.1 == out.at.1)
                 && opt_in.scope.is_within(&out.scope)
                 && purpose.is_within(&opt_in.scope)
         })
@@ -152,7 +159,10 @@ impl OptOutChecker {
             } else {
                 return false;
             };
-            out.names.contains(&name) && !self.is_lifted(out, name, target)
+            let is_lifted = |token: &Token| self.is_lifted(out, *token, target);
+            out.names.contains(&name)
+                && !is_lifted(&name)
+                && !(self.has_latest_wish && out.holders.iter().all(is_lifted))
         })
     }
 }
@@ -161,7 +171,7 @@ impl OptOutChecker {
 /// opt-outs must also cover linked identifiers and ancestor purposes.
 fn play(script: &[Step], level: u32, person_wide: bool) -> Result<(), TestCaseError> {
     let mut player = Player::at_level(level);
-    let mut checker = OptOutChecker::new(person_wide);
+    let mut checker = OptOutChecker::new(person_wide, level >= Feature::LatestWish.level());
     let mut seen_ids = BTreeSet::new();
     let default = Namespace::default_namespace();
     for (number, step) in (1..).zip(script) {

@@ -169,10 +169,19 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
     let denied = written
         .map(|event| (event.namespace.clone().unwrap(), event.tokens[0].subject.token))
         .collect();
+    // An erased identifier's opt-in in one namespace does not revoke what another one keeps.
+    let is_kept_by_relative = |text| {
+        let own = Some(namespace(text));
+        let (earlier, new) = driven.events.split_at(start);
+        let is_kept =
+            |one: &Event| matches!(one.derivation, Some(Derivation::Kept | Derivation::KeptPart));
+        earlier.iter().any(|one| one.namespace == own && one.opted_in_at().is_some())
+            && new.iter().any(|one| one.namespace != own && is_kept(one))
+    };
     for (check, verdict) in verdicts(state, driven.now) {
         if names_any(state, check, &tokens) || names_any(state, check, &denied) {
             assert_eq!(verdict.reason, Reason::OptedOut, "an erased person is allowed: {check:?}");
-        } else {
+        } else if verdict.reason != Reason::OptedOut || !is_kept_by_relative(check.0) {
             assert_eq!(verdict.reason, before[&check].reason, "{check:?}");
         }
     }

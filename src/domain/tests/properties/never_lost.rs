@@ -62,6 +62,7 @@ proptest! {
         let mut player = Player::new();
         let mut denied = Denied::new();
         let mut signalled = BTreeSet::new();
+        let mut answered = BTreeSet::new();
         for step in &script {
             let Some(command) = player.command(step) else { continue };
             let from = player.driven.events.len();
@@ -74,6 +75,12 @@ proptest! {
                     if event.signal == Signal::Gpc {
                         // A repeated signal does not revoke consent given after the first signal.
                         new.retain(|t| signalled.insert((namespace.clone(), *t, scope.clone())));
+                        new.retain(|t| !answered.contains(&(namespace.clone(), *t)));
+                    } else if change == Change::OptIn {
+                        let earlier = signalled.iter().map(|(name, t, _)| (name.clone(), *t));
+                        answered.extend(
+                            earlier.filter(|(name, t)| name == namespace && tokens.contains(t)),
+                        );
                     }
                     // Skip events that only propagate an earlier preference. Such an event does not
                     // revoke consent that the person gave after stating that preference. The

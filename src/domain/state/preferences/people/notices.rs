@@ -218,8 +218,8 @@ impl<'a> View<'a> {
         path.find_map(|step| self.notice_at(step)).is_some_and(Statement::is_lifted)
     }
 
-    /// Returns whether the newest opt-out needs a notice: the token seems allowed, or denied only by
-    /// newer ones. If an account has spoken for the token, the notice also hides a lifted one.
+    /// Returns whether the newest opt-out needs a notice: the token seems allowed, or denied only
+    /// by newer ones. If an account has spoken for the token, the notice hides a lifted one.
     fn misses(&self, purpose: PurposeId, opt_out: &Choice, is_spoken_for: bool) -> bool {
         let denials = self.check().direct_denials(purpose).into_iter().map(|one| one.choice);
         let denials: Vec<_> = denials.filter(|one| is_refusal(one)).collect();
@@ -239,8 +239,12 @@ impl<'a> View<'a> {
         cause: EventId,
     ) -> Option<EventId> {
         let id = actual.named[0];
+        // The parent has no notice of what an account has lifted there, if something else denies.
+        let has_parents =
+            web.people[id].choices_of(ChoiceKind::OptOut).any(|one| one.origin == Origin::Parent);
         let covering = web.people[id].choices.iter().filter(|one| {
-            one.origin == Origin::Here && actual.registry.covers(one.purpose(), purpose)
+            (one.origin == Origin::Here || has_parents)
+                && actual.registry.covers(one.purpose(), purpose)
         });
         let is_replaced = |spoken: &Choice| {
             let mut own = self.people[0].choices_of(ChoiceKind::OptIn);

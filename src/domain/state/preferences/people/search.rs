@@ -92,7 +92,7 @@ impl<'s> Search<'s> {
         }
         self.web.people.find_persons();
         self.find_authors();
-        self.web.is_truncated |= self.depth == Depth::Notices && self.has_unshared_records();
+        self.web.is_truncated |= self.depth == Depth::Notices && self.has_unshared_data();
         let Self { state, mut web, .. } = self;
         let people = &mut web.people;
         if people.choices().any(|one| one.origin == Origin::Relative) {
@@ -104,12 +104,13 @@ impl<'s> Search<'s> {
         web
     }
 
-    /// Returns whether a child has records under a token that it has not shared. A check joins that
+    /// Returns whether a child has data under a token that it has not shared. A check joins that
     /// token with the parent's, but their notices were written as if they were two identifiers.
-    fn has_unshared_records(&self) -> bool {
+    fn has_unshared_data(&self) -> bool {
         self.web.spellings.iter().any(|Spelling { subject, namespace, .. }| {
             *namespace != self.root
-                && self.records.of_token(subject.token).next().is_some()
+                && (self.records.of_token(subject.token).next().is_some()
+                    || self.state.is_linked(subject.token))
                 && self.state.pointer(*namespace, subject.token, PointerKind::ParentToken).is_none()
         })
     }

@@ -175,7 +175,11 @@ impl Search<'_> {
                     !matches!(edge.kind, Kind::Phone | Kind::Device)
                         && others.any(|one| one.event_id() == choice.record.event_id())
                 };
-                let in_ring = web.edges_of(id).filter(|edge| edge.revision.is_none());
+                let in_ring = web.edges_of(id).filter(|edge| {
+                    edge.revision.is_none()
+                        && !edge.is_imported
+                        && edge.namespace == choice.key.namespace()
+                });
                 let in_ring = in_ring
                     .filter_map(|edge| web.find(edge.to.token))
                     .find(|other| web.people[*other].is_personal());
@@ -183,7 +187,8 @@ impl Search<'_> {
                     ChoiceKind::OptOut
                         if choice.record.companions().is_none()
                             && !choice.record.is_notice()
-                            && !web.edges_of(id).any(has_same_event) =>
+                            && (web.people[id].kind == Kind::Device
+                                || !web.edges_of(id).any(has_same_event)) =>
                     {
                         Author::Anonymous
                     }

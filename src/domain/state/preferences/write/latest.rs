@@ -8,8 +8,8 @@ use crate::state::preferences::store::record::{Key, Record, Statement, Statement
 use crate::state::preferences::store::records::StatementSet;
 use crate::state::{State, apply::Apply};
 use crate::{
-    CommandOutcome, Feature, Millis, Recorded, Rejection, Reply, SetPreference, Signal,
-    SubjectToken, limits,
+    CommandOutcome, Feature, IdentifierType, Millis, Recorded, Rejection, Reply, SetPreference,
+    Signal, SubjectToken, limits,
 };
 
 impl State {
@@ -32,6 +32,9 @@ impl State {
                     StatementKind::OptIn => {
                         // Another request may have named other people.
                         first.get_or_insert(record).revision() == record.revision()
+                            && (subject.identifier_type != IdentifierType::PHONE
+                                || record.is_anonymous()
+                                || with_person.contains(&subject.token))
                             && !self.is_denied(&web, purpose)
                             && !self.would_speak_anew(&web, change.tokens, &record)
                     }

@@ -136,6 +136,8 @@ impl Watcher {
                 Some(Decision::Deny) if event.tokens.len() == 1 && is_derived => {
                     Some(Decision::Deny)
                 }
+                // A notice can have exceptions, and omits an ALLOW that is uncertain.
+                None if is_derived => None,
                 _ => (is_named && is_new_opt_out).then_some(Decision::Deny),
             };
             for subject in event.subjects() {

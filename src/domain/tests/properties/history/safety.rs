@@ -70,7 +70,10 @@ fn may_end_denial(before: &Model, after: &Model, step: &Step, check: &Check) -> 
     let was_allowed =
         |&purpose| before.reason(&Check { purpose, ..check.clone() }) != Reason::OptedOut;
     let keeps_nothing = erases && !children.is_empty() && children.iter().all(was_allowed);
+    // The erasure of a shared identifier replaces its opt-outs, and counts only for its recipients.
+    let erases_shared = erases && check.ids.len() > 1 && after.has_shared_erasure(check);
     corrects
+        || erases_shared
         || changes_crowds
         || extends_consent
         || keeps_nothing
@@ -189,16 +192,26 @@ fn dated(step: &Step, ago: Ago) -> Option<Step> {
     })
 }
 
-/// Returns whether a later opt-out deletes the opt-in of a step. If it arrives after that opt-out
-/// and is accepted, it is stored instead.
+/// Returns whether a later opt-out deletes the opt-in of a step, which is stored if it arrives
+/// after that opt-out, or a later opt-in supersedes it, so that its author would not be stored.
 fn is_deleted(history: &[Step], index: usize) -> bool {
-    let Some((space, ids, Action::OptIn(purpose, _))) = history[index].request() else {
+    let Some((space, ids, Action::OptIn(purpose, terms))) = history[index].request() else {
         return false;
     };
-    history[index..].iter().filter_map(Step::request).any(|(own_space, own_ids, action)| {
+    history[index + 1..].iter().filter_map(Step::request).any(|(own_space, own_ids, action)| {
+        let mut common = own_ids.iter().filter(|id| ids.contains(id));
         own_space == space
-            && own_ids.iter().any(|id| ids.contains(id))
-            && matches!(action, Action::OptOut(own, _) | Action::DatedOptOut(own, _) if own == purpose)
+            && match action {
+                Action::OptOut(own, _) | Action::DatedOptOut(own, _) => {
+                    own == purpose && common.next().is_some()
+                }
+                Action::OptIn(own, later) => {
+                    own == purpose
+                        && (terms.valid_for_a_day || later.valid_for_a_day)
+                        && common.any(|id| !id.kind().is_personal())
+                }
+                _ => false,
+            }
     })
 }
 

@@ -91,12 +91,12 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
         }
         let (mut next_cluster, mut next_model) = (cluster.clone(), model.clone());
         let has_same_outcome = next_cluster.apply(step) == next_model.apply(step);
-        // Level 19 keeps nothing that still reaches an identifier through a shared number.
+        // Level 19 keeps less, such as nothing that a shared number still passes on.
         let events = &next_cluster.harness.events[cluster.harness.events.len()..];
-        let was_written = |(space, id): &(Space, Id)| {
+        let was_written = |(space, id, derivation): &(Space, Id, Derivation)| {
             let tokens = [*space, Space::Company].map(|issuer| token(issuer, *id).token);
             events.iter().any(|event| {
-                matches!(event.derivation, Some(Derivation::Kept | Derivation::KeptPart))
+                event.derivation == Some(*derivation)
                     && event.namespace == Some(namespace(*space))
                     && event.subjects().any(|one| tokens.contains(&one.token))
             })

@@ -11,6 +11,12 @@ impl Model {
         self.view(check.space, &check.ids).reason(check, false)
     }
 
+    pub fn has_shared_erasure(&self, check: &Check) -> bool {
+        let view = self.view(check.space, &check.ids);
+        let mut statements = check.ids.iter().flat_map(|id| view.statements(view.token(*id)));
+        statements.any(|one| one.kind == Kind::SharedErasure)
+    }
+
     /// Returns the reason without inference (rule 7e), and as if every opt-in of an attached
     /// identifier were by the person in the check.
     pub fn lenient_reason(&self, check: &Check) -> Reason {

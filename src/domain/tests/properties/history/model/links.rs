@@ -17,6 +17,11 @@ impl Link {
     pub fn space(&self) -> Space {
         self.ends[0].space
     }
+
+    fn is_same(&self, other: &Self) -> bool {
+        let list = |link: &Self| link.imports.map(|imports| imports.list);
+        self.ends == other.ends && list(self) == list(other)
+    }
 }
 
 impl Model {
@@ -73,17 +78,19 @@ impl Model {
         let names_person = tokens.iter().any(is_personal);
         for (index, &one) in tokens.iter().enumerate().rev() {
             for &other in tokens[index + 1..].iter().rev() {
-                if !names_person || is_personal(&one) || is_personal(&other) {
-                    self.add_link(Link { ends: [one.min(other), one.max(other)], imports });
+                let link = Link { ends: [one.min(other), one.max(other)], imports };
+                // A row also supports the link that an earlier one has made between any two.
+                let is_listed =
+                    imports.is_some() && self.links.iter().any(|old| old.is_same(&link));
+                if !names_person || is_personal(&one) || is_personal(&other) || is_listed {
+                    self.add_link(link);
                 }
             }
         }
     }
 
     fn add_link(&mut self, mut link: Link) {
-        let list = |link: &Link| link.imports.map(|imports| imports.list);
-        let is_same = |old: &Link| old.ends == link.ends && list(old) == list(&link);
-        if let Some(index) = self.links.iter().position(is_same) {
+        if let Some(index) = self.links.iter().position(|old| old.is_same(&link)) {
             let old = self.links.remove(index);
             link.imports = link.imports.zip(old.imports).map(|(new, old)| new.union(old));
         }

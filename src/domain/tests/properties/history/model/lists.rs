@@ -115,7 +115,7 @@ impl Model {
             statement.is_anonymous = statement.named.iter().all(|token| unnamed.contains(token));
 
             let mut row = Row { at, is_dated, imports };
-            let is_anonymous = statement.is_anonymous;
+            let (is_anonymous, named) = (statement.is_anonymous, statement.named.clone());
             let index = self.find_entry(&statement, list).unwrap_or_else(|| {
                 // An undated first bounce repeats the address's opt-out in the same list.
                 if let (None, Some(index)) = (ago, self.find_entry(&statement, list.name())) {
@@ -128,6 +128,7 @@ impl Model {
             // Only a row that changes an entry makes it anonymous, and an undo does not reverse
             // that.
             entry.statement.is_anonymous |= is_anonymous && is_dated && at > entry.statement.at;
+            entry.statement.named.extend(named);
             entry.add(row, opted_in_at);
         }
         let mut linked = self.without_placeholders(request);

@@ -3,7 +3,7 @@
 use super::super::steps::{Id, Space, Type};
 use super::links::Link;
 use super::{Kind, Model, Statement};
-use crate::Mark;
+use crate::{Derivation, Mark};
 
 impl Model {
     /// Links all members of each ring, which does not record its requests. `of_lists` also joins
@@ -39,12 +39,14 @@ impl Model {
         self.marks.values().filter(|mark| **mark == Mark::Shared).count()
     }
 
-    /// Returns the namespace and the identifier of each opt-out that the last step has kept.
-    pub fn newly_kept(&self, before: &Self) -> Vec<(Space, Id)> {
+    /// Returns the namespace, identifier and kind of each opt-out that the last step has kept.
+    pub fn newly_kept(&self, before: &Self) -> Vec<(Space, Id, Derivation)> {
         let key = |one: &Statement| (one.space, one.holder, one.kind, one.purpose, one.at);
         let is_new = |one: &&Statement| before.statements.iter().all(|old| key(old) != key(one));
         let kept = self.statements.iter().filter(|one| one.kind.is_kept()).filter(is_new);
-        kept.map(|one| (one.space, one.holder.id)).collect()
+        let derivation =
+            |kind| if kind == Kind::Kept { Derivation::Kept } else { Derivation::KeptPart };
+        kept.map(|one| (one.space, one.holder.id, derivation(one.kind))).collect()
     }
 
     /// An opt-out on a number is anonymous, unless another identifier has the same event. An opt-in

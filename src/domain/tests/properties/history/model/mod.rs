@@ -101,7 +101,12 @@ impl Statement {
 
     /// Returns whether this opt-in is newer than another statement, and at least as specific.
     fn revokes(&self, other: &Self) -> bool {
-        self.at > other.at && (other.purpose.covers(self.purpose) || other.kind == Kind::KeptPart)
+        // The exception in a request wins only against a broader purpose.
+        let is_tied =
+            (other.kind, other.purpose, other.at + 1) == (Kind::Kept, self.purpose, self.at);
+        self.at > other.at
+            && !is_tied
+            && (other.purpose.covers(self.purpose) || other.kind == Kind::KeptPart)
     }
 
     /// Rule 6: an opt-in that named an account does not count for an account in a check. The named
