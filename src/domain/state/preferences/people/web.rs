@@ -191,7 +191,8 @@ impl Web {
     /// reveal a link, so a notice stands in for it. There is none while a scan has yet to write it.
     pub fn cited(&self, state: &State, denial: &Denial<'_>) -> Option<Statement> {
         let Denial { choice, holder, denied, purpose, .. } = *denial;
-        if holder == denied && choice.origin == Origin::Here && !choice.is_from_account() {
+        let is_own = holder == denied && !choice.is_from_account();
+        if is_own && choice.origin == Origin::Here && !choice.record.is_notice() {
             return Some(choice.record);
         }
         let own = self.people[denied].choices.iter().filter(|one| one.origin == Origin::Here);
@@ -203,8 +204,9 @@ impl Web {
                 && sources.any(|source| state.registry.covers(record.purpose(), *source))
         };
         let records = notices.map(|one| one.record).chain(own.map(|one| one.record));
-        let newest = records.filter(is_relevant).max_by_key(Statement::recency);
-        newest.or((holder == denied && !choice.is_from_account()).then_some(choice.record))
+        let rank = |one: &Statement| (one.stated_at(), !one.is_notice(), one.revision());
+        let newest = records.filter(is_relevant).max_by_key(rank);
+        newest.or(is_own.then_some(choice.record))
     }
 
     /// Like [`Self::cited`], for an identifier's consent.
