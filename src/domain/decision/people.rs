@@ -134,9 +134,8 @@ impl Choice {
         self.at > other.at || is_same_request || arrived_later
     }
 
-    /// Returns whether this is the erasure of an identifier that several people used.
     pub fn is_shared_erasure(&self) -> bool {
-        self.kind == ChoiceKind::Erasure && self.record.companions().is_some()
+        self.record.is_shared_erasure()
     }
 
     pub fn is_from_account(&self) -> bool {

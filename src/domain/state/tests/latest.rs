@@ -381,6 +381,33 @@ fn erasure_that_names_a_shared_number_spares_the_email_of_its_other_users() {
 }
 
 #[test]
+fn erased_crowd_does_not_join_its_next_users() {
+    let mut family = Family::new();
+    for n in 0..=limits::CROWD {
+        assert!(family.link("solo", &format!("c{n} till@")));
+    }
+    let tokens = family.tokens("solo", "c0 till@");
+    let erase = ErasePerson { namespace: ns("solo"), tokens, ..family.0.erasure(&[]) };
+    family.send(Body::ErasePerson(erase)).unwrap();
+    family.set(OptIn, "solo", &format!("ada till@ {NUMBER}"), SMS);
+    family.set(OptOut, "solo", "bob till@", SMS);
+    assert!(family.allows("solo", &format!("ada till@ {NUMBER}"), SMS));
+}
+
+#[test]
+fn older_opt_out_does_not_weaken_an_erasure_from_before_the_upgrade() {
+    let mut family = Family::at_level(15);
+    let tokens = family.tokens("solo", "ada");
+    let erase = ErasePerson { namespace: ns("solo"), tokens, ..family.0.erasure(&[]) };
+    family.send(Body::ErasePerson(erase)).unwrap();
+    family.upgrade();
+    let mut set = family.request(OptOut, "solo", "ada");
+    (set.denied, set.expressed_at) = (names(&["*"]), Some(Millis(START - DAY)));
+    family.send(Body::SetPreference(set)).unwrap();
+    assert_eq!(family.denied("ada ada@"), "solo");
+}
+
+#[test]
 fn new_gpc_purpose_applies_to_earlier_signals_and_devices_at_once() {
     let mut family = Family::new();
     assert!(family.link("solo", "ada ada@") && family.link("solo", "bob d:tv"));

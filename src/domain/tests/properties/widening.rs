@@ -13,6 +13,7 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
     // The checks that must remain denied. Entries for a removed purpose are kept, because the
     // denial must still apply if the purpose is registered again.
     let mut denied: BTreeSet<Check> = BTreeSet::new();
+    let mut opt_ins: Vec<(&str, u8)> = Vec::new();
     let mut named_together: Vec<&[u8]> = Vec::new();
     for step in history {
         let approved = company.play(step);
@@ -27,8 +28,15 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
         }
         let mut consenting = match step {
             Step::OptIn { target, .. } | Step::LeaveList(target, _) => target.people.clone(),
+            // An opt-in to the new purpose revokes the signal that it implies.
+            Step::GpcPurpose(_, purpose) if level >= 20 => {
+                opt_ins.iter().filter(|(own, _)| own == purpose).map(|(_, one)| *one).collect()
+            }
             _ => Vec::new(),
         };
+        if let Step::OptIn { target, purpose, .. } = step {
+            opt_ins.extend(target.people.iter().map(|person| (*purpose, *person)));
+        }
         // From feature level 20, an opt-out ends for the whole person where it was made.
         while let Some(&linked) = named_together
             .iter()

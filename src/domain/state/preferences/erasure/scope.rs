@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use sha2::{Digest as _, Sha256};
 
 use super::whole_person::WholePerson;
-use crate::decision::{Choice, Role};
+use crate::decision::{Choice, Kind, Role};
 use crate::state::preferences::people::{
     graph::Graph,
     links::Identifier,
@@ -115,7 +115,9 @@ impl State {
                 let Web { people, named, .. } = self.web_around(id, &starts, Depth::Stored);
                 let one = &people[named[0]];
                 if one.role == Role::Placeholder
-                    || !one.is_personal() && people.users(named[0]).len() > 1
+                    || !one.is_personal()
+                        && one.kind != Kind::Account
+                        && people.users(named[0]).len() > 1
                     || one.choices.iter().any(Choice::is_shared_erasure)
                 {
                     shared.push((name, subject.token));

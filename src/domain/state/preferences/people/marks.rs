@@ -28,7 +28,7 @@ impl State {
     pub(crate) fn is_crowd(&self, id: NamespaceId, identifier: &[SubjectToken]) -> bool {
         let tied = identifier.iter().flat_map(|one| self.records.ties_of(one.token));
         let links: usize = tied.map(|(_, tied)| tied.ties.len()).sum();
-        (links > limits::CROWD || self.is_in_family(id)) && {
+        (links > limits::CROWD || self.is_in_family(id) || self.was_erased(id, identifier)) && {
             let web = self.web(id, identifier);
             web.people[web.named[0]].role == Role::Crowd
         }

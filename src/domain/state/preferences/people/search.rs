@@ -197,6 +197,12 @@ impl<'s> Search<'s> {
             let counts = ends.chunk_by(|one, next| one.0 == next.0).map(<[_]>::len);
             fan_out = counts.max().unwrap_or(0);
         }
+        // An erasure has deleted the links that made it a crowd.
+        if identifier.kind == Kind::Email
+            && identifier.choices.iter().any(Choice::is_shared_erasure)
+        {
+            fan_out = usize::MAX;
+        }
         let is_personal = state.is_personal(web.namespace, &identifier.identifier_type);
         identifier.role = match Role::of(is_personal, self.mark.map(|(mark, _)| mark), fan_out) {
             // Without links, anybody could be using it.

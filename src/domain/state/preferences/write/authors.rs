@@ -77,6 +77,7 @@ impl State {
         account.into_iter().flat_map(|account| web.spoken_for(account)).any(|id| {
             let mut spoken = web.people[id].choices.iter().filter(|one| one.is_from_account());
             !spoken.any(|one| one.record.revision() == opt_in.revision())
+                && !self.awaits_confirmation(web.namespace, &web.tokens(self, id), opt_in)
         })
     }
 
@@ -91,15 +92,23 @@ impl State {
             let tokens = web.tokens(self, latest);
             let Some(holder) = tokens.first() else { continue };
             for &record in opt_ins {
-                let stored = tokens.iter().map(|one| self.records.get(&Key::new(id, one.token)));
-                let overlaps =
-                    |one: &Statement| self.narrower(one.purpose(), record.purpose()).is_some();
-                if !stored.flat_map(SubjectRecords::awaited).any(overlaps) {
+                if !self.awaits_confirmation(id, &tokens, &record) {
                     let author = account[0].token.bytes;
                     self.add_consent(id, holder, Consent { author, is_from_account: true, record });
                 }
             }
         }
+    }
+
+    fn awaits_confirmation(
+        &self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+        opt_in: &Statement,
+    ) -> bool {
+        let stored = tokens.iter().map(|one| self.records.get(&Key::new(id, one.token)));
+        let mut asked = stored.flat_map(SubjectRecords::awaited);
+        asked.any(|one| self.narrower(one.purpose(), opt_in.purpose()).is_some())
     }
 
     /// Stores a consent, unless the same author has a newer one.

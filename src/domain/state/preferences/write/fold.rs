@@ -88,8 +88,8 @@ impl State {
         Naming { opt_in: self.named_by_opt_in(id, event), with_person }
     }
 
-    /// Returns whether an opt-out of a person's own address or account leaves an earlier one's
-    /// author. A repeat has no event, and must have the same effect.
+    /// Returns whether a person's own address or account has an opt-out that is not anonymous. A
+    /// repeat has no event and cannot make it so, and therefore neither does a new opt-out.
     fn keeps_author(
         &self,
         id: NamespaceId,
@@ -271,7 +271,8 @@ impl Records {
                     let mut record = update.derived_record(own, derivation);
                     let is_kept = matches!(derivation, Derivation::Kept | Derivation::KeptPart);
                     // A shared number must not pass on what it has kept from one of its users.
-                    if is_kept && naming.with_person.is_some() {
+                    if is_kept && naming.with_person.is_some() && event.kind != EventKind::Released
+                    {
                         let is_anonymous = event.from_parent;
                         record.set_companions(if is_anonymous {
                             Companions::NONE

@@ -1,7 +1,7 @@
 //! Applies a preference change from feature level 20, at which every choice keeps its own date.
 
 use super::change::SubjectChange;
-use crate::decision::{Choice, ChoiceKind};
+use crate::decision::{Choice, ChoiceKind, Kind};
 use crate::registry::PurposeId;
 use crate::state::preferences::people::{person::Subject, search::Depth, web::Web};
 use crate::state::preferences::store::record::{Key, Record, Statement, StatementKind};
@@ -34,7 +34,10 @@ impl State {
                         first.get_or_insert(record).revision() == record.revision()
                             && (subject.identifier_type != IdentifierType::PHONE
                                 || record.is_anonymous()
-                                || with_person.contains(&subject.token))
+                                || change
+                                    .tokens
+                                    .iter()
+                                    .any(|one| Kind::of(&one.identifier_type) <= Kind::Email))
                             && !self.is_denied(&web, purpose)
                             && !self.would_speak_anew(&web, change.tokens, &record)
                     }

@@ -111,12 +111,8 @@ impl State {
         let namespaces = &self.namespaces;
         let id = namespaces.id(namespace)?;
         let gpc = self.preferable(gpc_purposes)?;
-        // An opt-in to the ancestor could revoke what earlier signals imply for it alone.
-        let has_implied = self.supports(Feature::LatestWish) && self.has_signals();
-        let still_covered = |id: &PurposeId| {
-            gpc.contains(id)
-                || !has_implied && self.registry.path(*id).any(|step| gpc.contains(&step))
-        };
+        let still_covered =
+            |id: &PurposeId| self.registry.path(*id).any(|step| gpc.contains(&step));
         let fewer_signals = !gpc.is_empty() && !self.signal_settings(id).iter().all(still_covered);
         let linked = namespaces.linked_types(id);
         let fewer_links =

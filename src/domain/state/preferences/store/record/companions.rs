@@ -1,6 +1,6 @@
 //! The kinds of identifiers that an opt-in named beside the one that stores it.
 
-use super::{Statement, U48, statement::REVISION_BITS};
+use super::{Statement, StatementKind, U48, statement::REVISION_BITS};
 use crate::{IdentifierType, SubjectToken};
 
 /// A set of the kinds of identifiers that tell people apart. Numbers and devices do not, because
@@ -57,7 +57,7 @@ impl Companions {
 
 impl Statement {
     /// Returns the companions of an opt-in from feature level 19, or of an opt-out from level 20.
-    /// An opt-out's tell only whether it is anonymous. An erasure has some if its token was shared.
+    /// For an opt-out, an empty set means that it is anonymous.
     pub fn companions(&self) -> Option<Companions> {
         let bits = self.revision.get() >> REVISION_BITS;
         (bits & RECORDED != 0).then_some(Companions(bits & !RECORDED))
@@ -66,6 +66,11 @@ impl Statement {
     /// Returns whether the statement's request is known to have named no other person.
     pub fn is_anonymous(&self) -> bool {
         self.companions() == Some(Companions::NONE)
+    }
+
+    /// Returns whether this is the erasure of an identifier that several people used.
+    pub fn is_shared_erasure(&self) -> bool {
+        self.kind == StatementKind::Erasure && self.companions().is_some()
     }
 
     /// Returns whether an opt-in's request also named an account.

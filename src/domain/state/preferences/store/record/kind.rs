@@ -45,7 +45,7 @@ pub enum StatementKind {
     InheritedPart = 44,
     ReleasedPart = 45,
     KeptPart = 46,
-    /// A choice that arrived after a newer one of its kind and purpose. An opt-in has no date.
+    /// A choice that arrived after a newer one of its kind and purpose. An opt-in's date is 0.
     Outranked = 47,
     /// A notice that a choice under another identifier allows the purpose.
     Lifted = 48,

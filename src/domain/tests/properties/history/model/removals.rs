@@ -211,7 +211,9 @@ impl View<'_> {
             one.kind == Kind::SharedErasure && self.model.is_within(self.space, one.space)
         };
         let is_shared = self.is_placeholder(token)
-            || !self.is_personal(token) && self.users(token).len() > 1
+            || !self.is_personal(token)
+                && token.id.kind() != Type::Account
+                && self.users(token).len() > 1
             || self.statements(token).any(was_shared);
         if is_shared { Kind::SharedErasure } else { Kind::Erasure }
     }

@@ -64,6 +64,7 @@ impl Model {
         });
         view.statements = statements;
         let mut linked: Vec<_> = view.links.iter().map(|(from, ..)| *from).collect();
+        linked.extend(view.erased_crowds());
         linked.sort_unstable();
         linked.dedup();
         view.crowds = linked.into_iter().filter(|token| view.has_too_many_links(*token)).collect();
@@ -152,7 +153,18 @@ impl<'a> View<'a> {
             let other = ends.into_iter().find(|end| end.id.kind() == counted)?;
             ends.contains(&token).then_some((other, link))
         });
-        max_in_one_namespace(links) > CROWD_LIMIT && !self.has_mark(token, Mark::Personal)
+        (max_in_one_namespace(links) > CROWD_LIMIT || self.erased_crowds().any(|one| one == token))
+            && !self.has_mark(token, Mark::Personal)
+    }
+
+    /// Returns the erased addresses that several people used, unless a mark restricts them.
+    fn erased_crowds(&self) -> impl Iterator<Item = Token> {
+        let erased = self.statements.iter().filter(|(holder, one)| {
+            (one.kind, holder.id.kind()) == (Kind::SharedErasure, Type::Email)
+                && self.model.is_within(self.space, one.space)
+                && self.restriction(*holder).is_none()
+        });
+        erased.map(|(holder, _)| *holder)
     }
 
     pub fn is_crowd(&self, token: Token) -> bool {
