@@ -89,7 +89,7 @@ def test_log_is_bounded(stand_in: MockNode, caplog: Log) -> None:
 def test_faulty_logger_changes_no_decision(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     handle = Mock(side_effect=RuntimeError)
     monkeypatch.setattr(logging.getLogger("refrain"), "handle", handle)
-    assert client.check(MISTAKE, "sale") and handle.called
+    assert client.check(BOB, "sale") and handle.called
 
 
 def test_stub_returns_configured_warnings() -> None:
