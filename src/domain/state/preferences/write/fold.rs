@@ -284,12 +284,15 @@ impl Records {
                 } else if update.applies(registry, own) {
                     let replaced = update.replaced(own);
                     let mut record = update.record(replaced, update.time(replaced));
-                    // A newer opt-in keeps its revision, which ties it to its request's opt-outs.
+                    // A newer opt-in keeps a revision that ties it to its request's opt-outs.
                     if naming.with_person.is_some()
                         && record.opts_in()
                         && record.stated_at() > update.stated_at
-                        && replaced
-                            .is_some_and(|one| !registry.outdates(one.purpose(), one.revision()))
+                        && replaced.is_some_and(|newer| {
+                            own.iter()
+                                .any(|one| one.opts_out() && one.revision() == newer.revision())
+                                && !registry.outdates(newer.purpose(), newer.revision())
+                        })
                     {
                         let trace = update.record(None, Millis(0));
                         self.put(key, trace.with_kind(StatementKind::Outranked));
