@@ -27,7 +27,7 @@ struct AcknowledgedPreference {
     at: Moment,
     /// The subject tokens that the preference applies to.
     names: Vec<Token>,
-    /// Those of `names` that its request had.
+    /// The tokens in its request.
     holders: Vec<Token>,
     scope: PurposeName,
     change: Change,

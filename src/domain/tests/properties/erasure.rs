@@ -169,7 +169,7 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
     let denied = written
         .map(|event| (event.namespace.clone().unwrap(), event.tokens[0].subject.token))
         .collect();
-    // An erased identifier's opt-in in one namespace does not revoke what another one keeps.
+    // An erased identifier's opt-in in one namespace revokes no kept opt-out in another.
     let is_kept_by_relative = |text| {
         let own = Some(namespace(text));
         let (earlier, new) = driven.events.split_at(start);

@@ -11,7 +11,7 @@ use crate::state::preferences::{Key, Records, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Mark, SubjectToken, Token, TokenRole, calling_codes, limits};
 
-/// How far a search follows links.
+/// The distance to which a search follows links.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Depth {
     /// Not at all, as in a gate. The notices take the place of the other identifiers' opt-outs.

@@ -159,7 +159,7 @@ impl Web {
         [id].into_iter().chain(others.filter(|one| *one != id)).collect()
     }
 
-    /// Returns an identifier's person, and the numbers and custom IDs that nobody else uses.
+    /// Returns an identifier's person, and the numbers and custom IDs that have no other user.
     pub fn erased_with(&self, id: Id) -> Vec<Id> {
         let mut all = self.person(id, |one| self.is_exclusive(one));
         if self.is_exclusive(id) {

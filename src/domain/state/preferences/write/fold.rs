@@ -160,7 +160,7 @@ pub fn is_statement(event: &Event) -> bool {
     event.follows.is_none() && event.signal != Signal::Unconfirmed
 }
 
-/// What an event's tokens tell about the author of its statements.
+/// The identifiers that determine the author of an event's statements.
 pub struct Naming {
     /// The result of [`State::named_by_opt_in`].
     opt_in: Option<Vec<SubjectToken>>,
@@ -270,7 +270,7 @@ impl Records {
                 if let Some(derivation) = event.derivation {
                     let mut record = update.derived_record(own, derivation);
                     let is_kept = matches!(derivation, Derivation::Kept | Derivation::KeptPart);
-                    // A shared number must not pass on what it has kept from one of its users.
+                    // A shared number must not pass on an opt-out kept from one of its users.
                     if is_kept && naming.with_person.is_some() && event.kind != EventKind::Released
                     {
                         let is_anonymous = event.from_parent;
@@ -380,7 +380,7 @@ impl<'a> Update<'a> {
         updates.collect()
     }
 
-    /// Returns the statement that the event makes, whatever was stored before.
+    /// Returns the statement that the event makes, ignoring the stored records.
     pub fn as_stated(&self) -> Statement {
         self.record(None, self.stated_at)
     }

@@ -129,7 +129,7 @@ impl State {
         checks.any(|check| !check.direct_denials(purpose).is_empty())
     }
 
-    /// Returns whether anyone whom an opt-out can reach has an opt-in that is not older.
+    /// Returns whether any identifier in an opt-out's web has an opt-in that is not older.
     fn has_opted_in_since(&self, web: &Web, opt_out: &Statement) -> bool {
         let is_later = |one: &Choice| {
             one.at >= opt_out.stated_at() || one.record.revision() == opt_out.revision()

@@ -93,7 +93,7 @@ impl State {
             for Denial { choice, holder, denied, .. } in
                 denials.filter(|one| !one.is_inferred && one.choice.kind != ChoiceKind::OptIn)
             {
-                // Somebody else's opt-out on a shared number does not make this person's opt-in
+                // Another user's opt-out on a shared number does not make this person's opt-in
                 // stale.
                 let is_own = web.people[denied].is_personal()
                     || choice.kind != ChoiceKind::OptOut

@@ -83,7 +83,7 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
     let mut model = Model::new();
     let mut detached = Vec::new();
     for step in history.iter().filter(|step| !loses_links(step)) {
-        // At level 19, what a child has kept becomes a copy again when it returns to the family.
+        // At level 19, a child's kept opt-outs become copies when it rejoins the family.
         match step {
             Step::Detach(space) => detached.push(*space),
             Step::Attach(space) if detached.contains(space) => continue,

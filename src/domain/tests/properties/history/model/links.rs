@@ -104,7 +104,7 @@ impl Model {
         self.links = links;
     }
 
-    /// Deletes the opt-ins of authors whom a namespace has separated from their holders. Rule 5
+    /// Deletes the opt-ins of authors that a namespace has separated from their holders. Rule 5
     /// also ends in a relative, unless another request has linked the two.
     pub(super) fn cut_authors(&mut self, within: Space, is_cut: impl Fn([Token; 2]) -> bool) {
         let mut statements = std::mem::take(&mut self.statements);

@@ -1,4 +1,4 @@
-//! "Migration": what remains of a history from before feature level 20.
+//! "Migration": the conversion of a history from before feature level 20.
 
 use super::super::steps::{Id, Space, Type};
 use super::links::Link;
@@ -7,7 +7,7 @@ use crate::{Derivation, Mark};
 
 impl Model {
     /// Links all members of each ring, which does not record its requests. `of_lists` also joins
-    /// the rings of lists, which an undo can no longer divide.
+    /// the rings of lists, so set it only after the last undo.
     pub fn join_rings(&mut self, of_lists: bool) {
         let is_in_ring = |link: &Link| {
             link.ends.iter().all(|end| end.id.kind() != Type::Device)
@@ -50,7 +50,7 @@ impl Model {
     }
 
     /// An opt-out on a number is anonymous, unless another identifier has the same event. An opt-in
-    /// that named anybody is the ring's.
+    /// that named a person belongs to the ring.
     pub fn guess_authors(&mut self) {
         let all: Vec<_> = self.all_statements().cloned().collect();
         let is_named = |one: &Statement| {

@@ -86,7 +86,7 @@ struct Statement {
     named: Vec<Token>,
     /// The identifier whose opt-in this is, as long as it is linked to the holder.
     author: Option<Token>,
-    /// Whether this is the last opt-in of one author, which is stored beside the holder's last.
+    /// Whether this is the last opt-in of one author, stored in addition to the holder's last.
     is_authored: bool,
     is_anonymous: bool,
 }

@@ -11,7 +11,7 @@ pub struct Evaluation<'a> {
     pub tokens: Vec<Token>,
     /// The identifiers of the purpose's deciding type.
     pub addresses: Vec<Token>,
-    /// All personal identifiers of the people whom the check names.
+    /// All personal identifiers of the people in the check.
     pub people: Vec<Token>,
     /// Whether to skip inference, and to treat every opt-in of an attached identifier as the
     /// person's. The result is the best that a new link may achieve.
@@ -136,7 +136,7 @@ impl<'a> Evaluation<'a> {
         opt_outs.filter(|opt_out| self.takes(token, opt_out)).collect()
     }
 
-    /// Rule 7d: returns the anonymous opt-outs of the attached identifiers beside another one.
+    /// Rule 7d: returns the anonymous opt-outs of the attached identifiers linked to this one.
     pub fn of_neighbors(&self, token: Token) -> Vec<&'a Statement> {
         let mut found = Vec::new();
         for holder in self.view.neighbors(token) {

@@ -218,7 +218,7 @@ impl View<'_> {
         if is_shared { Kind::SharedErasure } else { Kind::Erasure }
     }
 
-    /// Returns an identifier's person, and the numbers and custom IDs that nobody else uses.
+    /// Returns an identifier's person, and the numbers and custom IDs that have no other user.
     fn erased_with(&self, named: Token) -> Vec<Token> {
         let is_exclusive = |token: &Token| {
             !self.is_personal(*token)

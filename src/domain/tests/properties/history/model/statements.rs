@@ -20,7 +20,7 @@ impl Model {
         let statement = |holder| {
             let mut named = real.clone();
             named.retain(|other| *other != holder && other.id.kind().is_personal());
-            // A crowd is nobody, but the opt-in beside it may be anybody's.
+            // A crowd is not a person, but an opt-in that names it has an unknown author.
             if !kind.opts_in() {
                 named.retain(|other| view.is_personal(view.resolve(*other)));
             }
@@ -58,7 +58,7 @@ impl Model {
         self.share_and_link(request);
     }
 
-    /// Only a holder's first signal counts. One who has opted in since tells nothing about the
+    /// Only a holder's first signal counts. A holder with a later opt-in does not identify the
     /// author of another holder's signal.
     pub(super) fn signal(&mut self, request: Request) {
         let own = |token| self.held_by(request.space, token);
@@ -241,7 +241,7 @@ impl View<'_> {
                 .map(|(other, _)| other)
         };
         let is_skipped = |token: Token| {
-            // A relative's token stands for nothing here until it is shared.
+            // A relative's token is unknown here until it is shared.
             !self.model.is_within(self.space, token.space)
                 || self.is_crowd(token)
                 || self.is_marked_shared(token)

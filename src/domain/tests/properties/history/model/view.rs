@@ -209,7 +209,7 @@ impl<'a> View<'a> {
         attached
     }
 
-    /// Returns the people to whom an identifier is attached.
+    /// Returns the users of an attached identifier.
     pub fn users(&self, attached: Token) -> Vec<Person> {
         let mut users: Vec<Person> = Vec::new();
         for token in self.neighbors(attached).filter(|token| self.is_personal(*token)) {
