@@ -166,6 +166,14 @@ impl Registry {
         self.covers(one, other) || self.covers(other, one)
     }
 
+    /// Returns whether an opt-out of `stated` denies `purpose` or one of its descendants through
+    /// `also_denied_by`.
+    pub(crate) fn is_related(&self, stated: PurposeId, purpose: PurposeId) -> bool {
+        self.relations().any(|(id, others)| {
+            self.covers(purpose, id) && others.iter().any(|other| self.covers(stated, *other))
+        })
+    }
+
     /// Returns whether an opt-in to one purpose can revoke all or part of an opt-out of another.
     pub(crate) fn answers(&self, opted_in: PurposeId, opted_out: PurposeId) -> bool {
         let mut own = self.also_denied_by(opted_in).iter().chain([&opted_in]);

@@ -134,6 +134,10 @@ impl Choice {
         self.at > other.at || is_same_request || arrived_later
     }
 
+    pub fn is_refusal(&self) -> bool {
+        matches!(self.kind, ChoiceKind::OptOut | ChoiceKind::Erasure)
+    }
+
     pub fn is_shared_erasure(&self) -> bool {
         self.record.is_shared_erasure()
     }

@@ -59,16 +59,10 @@ impl Registry {
         self.is_within(purpose, stated) || self.id(stated).is_some_and(denies)
     }
 
-    /// Returns whether an opt-out of `stated` denies `purpose` or one of its descendants through
-    /// `also_denied_by`.
+    /// Like `is_related`, but by name.
     pub fn denies_through_relation(&self, stated: &PurposeName, purpose: &PurposeName) -> bool {
-        let (Some(stated), Some(purpose)) = (self.id(stated), self.id(purpose)) else {
-            return false;
-        };
-        let is_within = |id, ancestor| self.path(id).any(|step| step == ancestor);
-        self.relations().any(|(id, others)| {
-            is_within(id, purpose) && others.iter().any(|other| is_within(*other, stated))
-        })
+        let ids = self.id(stated).zip(self.id(purpose));
+        ids.is_some_and(|(stated, purpose)| self.is_related(stated, purpose))
     }
 
     /// Returns the purpose as it would be after renaming it to `to`, or `None` if it already has

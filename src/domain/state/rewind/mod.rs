@@ -122,7 +122,7 @@ impl Rewind {
         self.append(event.clone())?;
         if let Some(before) = before {
             let starts = before.with_neighbors(vec![(id, event.subjects().cloned().collect())]);
-            self.derive(&event, |apply| apply.keep(&before, &starts))?;
+            self.derive(&event, |apply| apply.keep(&before, std::slice::from_ref(&starts)))?;
         }
         Ok(mem::take(&mut self.events))
     }

@@ -162,7 +162,7 @@ impl Rewind {
         self.append(event.clone())?;
         let origin = (event.id.derive(self.restored.revision), event.received_at);
         self.for_each_person(persons, origin, |apply, tokens| {
-            apply.keep(&before, &vec![(id, tokens.to_vec())])
+            apply.keep(&before, &[vec![(id, tokens.to_vec())]])
         })
     }
 

@@ -10,7 +10,7 @@
 //! - An opt-in that includes the subject's last revision is ordered by the time it was received,
 //!   because the caller has seen every earlier change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
@@ -44,11 +44,13 @@ struct OptOutChecker {
     preferences: Vec<AcknowledgedPreference>,
     /// Groups of tokens that appeared in the same request and therefore belong to one person.
     persons: Vec<Vec<Token>>,
+    first_signals: BTreeMap<Token, Moment>,
 }
 
 impl OptOutChecker {
     fn new(person_wide: bool, has_latest_wish: bool) -> Self {
-        Self { person_wide, has_latest_wish, preferences: Vec::new(), persons: Vec::new() }
+        let (preferences, persons, first_signals) = Default::default();
+        Self { person_wide, has_latest_wish, preferences, persons, first_signals }
     }
 
     /// Links `tokens` as one person. Existing opt-outs are extended to each newly linked token,
@@ -109,6 +111,9 @@ impl OptOutChecker {
     fn record_signal(&mut self, at: Moment, tokens: &[SubjectToken], scopes: &[PurposeName]) {
         for scope in scopes {
             for token in tokens.iter().map(|subject| subject.token) {
+                // A token's first signal also dates the purposes that were added since.
+                let first = *self.first_signals.entry(token).or_insert(at);
+                let at = if self.has_latest_wish { first } else { at };
                 let person = self.persons.iter().find(|names| names.contains(&token));
                 let names = person.map_or(std::slice::from_ref(&token), Vec::as_slice);
                 if !names.iter().any(|name| self.has_signal(*name, scope)) {

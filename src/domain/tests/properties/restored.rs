@@ -54,6 +54,9 @@ fn restore_matches(history: &[Step], state_after: usize, level: u32) -> Result<(
     state.restore_as(restored_payload(), EventId::new(now, [5; 10]), now).unwrap();
     let mut copy = original.clone();
     copy.driven.state = state;
+    // A restore starts a scan, during which checks follow links and may cite a newer opt-out.
+    let mut scanning = original.clone();
+    scanning.driven.state.restart_notice_scan();
     // A restore can lose the timestamp of a repeat, and then cite another opt-out.
     let has_repeats = original.driven.state.repeat_count() > 0;
     let compared = |company: &Company| {
@@ -65,7 +68,7 @@ fn restore_matches(history: &[Step], state_after: usize, level: u32) -> Result<(
         }
         all
     };
-    prop_assert_eq!(compared(&copy), compared(&original));
+    prop_assert_eq!(compared(&copy), compared(&scanning));
     // Run further steps whose results depend on opt-out timestamps, to verify that the restore
     // preserved those timestamps.
     let link = |namespace| Step::Link(Target { namespace, people: vec![0, 1, 2], by_value: true });

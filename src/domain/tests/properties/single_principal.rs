@@ -12,7 +12,7 @@ use crate::{fixtures::*, limits, *};
 /// The DENY decisions that a command is permitted to turn into ALLOW.
 enum PermittedWidening<'a> {
     Nothing,
-    /// Only the decisions for the request's subject and the purposes that it opts in to.
+    /// Only the decisions for the request's person and the purposes that it opts in to.
     OptIn(&'a SetPreference),
     /// Any denial, because the command approves another principal's proposal.
     Approved,
@@ -259,9 +259,12 @@ fn check_widening(
             );
         }
         PermittedWidening::OptIn(set) => {
+            // An opt-out ends for the whole person if it is revoked where it was made.
+            let person =
+                after.identifiers(&set.namespace, &set.tokens).unwrap_or_default().concat();
             for (check, _) in opened {
                 let tokens = subjects(&check.subjects);
-                let theirs = tokens.iter().any(|token| set.tokens.contains(token));
+                let theirs = tokens.iter().any(|token| person.contains(token));
                 // A parent purpose is denied as long as any of its children is denied. An opt-in to
                 // a child can therefore also change the parent's decision to ALLOW.
                 let covers = |purpose: &PurposeName| {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::company::{Check, Company, Step, Target, histories, verdicts};
+use super::company::{Check, Company, Step, Target, histories, namespace, verdicts};
 use crate::*;
 
 fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
@@ -15,6 +15,8 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
     let mut denied: BTreeSet<Check> = BTreeSet::new();
     let mut opt_ins: Vec<(&str, u8)> = Vec::new();
     let mut named_together: Vec<&[u8]> = Vec::new();
+    // The opt-ins of namespaces without a parent, which no family knows yet.
+    let mut unshared: Vec<(&str, u8)> = Vec::new();
     for step in history {
         let approved = company.play(step);
         if let Step::OptOut(target, ..)
@@ -36,6 +38,21 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
         };
         if let Step::OptIn { target, purpose, .. } = step {
             opt_ins.extend(target.people.iter().map(|person| (*purpose, *person)));
+        }
+        // An opt-in starts to count in the family when a write first shares its identifier.
+        if let Some(target) =
+            step.target().filter(|_| level >= 20 && !matches!(step, Step::Unlink(_)))
+        {
+            let is_child = |name| company.driven.state.parent(&namespace(name)).is_some();
+            let shared = unshared.extract_if(.., |(child, person)| {
+                is_child(child)
+                    && target.people.contains(person)
+                    && (target.namespace == *child || target.namespace == "co" && target.by_value)
+            });
+            consenting.extend(shared.map(|(_, person)| person));
+            if matches!(step, Step::OptIn { .. }) && !is_child(target.namespace) {
+                unshared.extend(target.people.iter().map(|person| (target.namespace, *person)));
+            }
         }
         // From feature level 20, an opt-out ends for the whole person where it was made.
         while let Some(&linked) = named_together

@@ -1,6 +1,7 @@
 //! Records the opt-outs that a removal would end as statements of those whom they denied (rule 8).
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::slice::from_ref;
 
 use super::derived::{Derived, Source, Topic};
@@ -11,16 +12,17 @@ use crate::registry::PurposeId;
 use crate::state::{Key, State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, IdentifierType, Millis, Rejection, SubjectToken, Token};
 
-/// Returns the opt-outs that deny a purpose itself.
+/// Returns the opt-outs and erasures that deny a purpose itself.
 fn opt_outs(check: Check<'_>, purpose: PurposeId) -> Vec<&Choice> {
     let denials = check.direct_denials(purpose).into_iter().map(|one| one.choice);
-    denials.filter(|one| one.kind == ChoiceKind::OptOut).collect()
+    denials.filter(|one| one.is_refusal()).collect()
 }
 
 /// An opt-out stays anonymous only if the checked identifier itself had it, in a relative.
 fn stays_anonymous(check: Check<'_>, lost: &Choice) -> bool {
     let mut own = check.people[check.named[0]].choices.iter();
-    lost.author == Author::Anonymous && own.any(|one| std::ptr::eq(one, lost))
+    (lost.kind, lost.author) == (ChoiceKind::OptOut, Author::Anonymous)
+        && own.any(|one| std::ptr::eq(one, lost))
 }
 
 /// The properties that decide whom an opt-out reaches, and which opt-ins revoke it.
@@ -47,28 +49,36 @@ impl Standing {
 }
 
 impl State {
-    /// Adds the opt-outs that an identifier of this state's `web` loses in the state `after`.
-    fn lost_opt_outs(&self, after: &Self, web: &Web, id: Id, changes: &mut Derived) {
-        let namespace = web.namespace;
+    /// Returns the opt-outs that an identifier of this state's `web` loses in the state `after`.
+    /// Skips the tokens that are already `seen`.
+    fn lost_opt_outs(
+        &self,
+        after: &Self,
+        web: &Web,
+        id: Id,
+        seen: &mut BTreeSet<Token>,
+    ) -> Derived {
+        let (namespace, mut changes) = (web.namespace, Derived::default());
         let before = web.check(self, from_ref(&id), after.log_time);
         let purposes = web.turning_points(self);
         let has_left = self.namespaces.parent(namespace) != after.namespaces.parent(namespace);
-        let tokens = web.tokens(self, id);
+        let mut tokens = web.tokens(self, id);
+        // A child that leaves can no longer use the parent's tokens, nor an erasure under them.
+        tokens.retain(|one| !has_left || self.shared_token(namespace, one) != Some(one.token));
         let is_erased = after.is_forgotten_under(namespace, tokens.iter().map(|one| one.token));
         let is_forgotten = |at| {
             is_erased && tokens.iter().any(|one| after.is_forgotten_since(namespace, one.token, at))
         };
-        for token in &tokens {
-            if has_left && self.shared_token(namespace, token) == Some(token.token) {
-                continue;
-            }
+        for token in tokens.iter().filter(|one| seen.insert(one.token)) {
             let token = after.extended(namespace, token.without_parent());
             let now =
                 after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);
             let mut kept: Vec<Source> = Vec::new();
             for &purpose in &purposes {
                 let mut earlier = opt_outs(before, purpose);
-                earlier.retain(|one| !is_forgotten(one.at));
+                earlier.retain(|one| {
+                    (has_left || one.kind == ChoiceKind::OptOut) && !is_forgotten(one.at)
+                });
                 earlier.sort_by_key(|one| {
                     Reverse((one.at, stays_anonymous(before, one), one.record.revision()))
                 });
@@ -89,6 +99,7 @@ impl State {
                 changes.set_always(namespace, &token, source);
             }
         }
+        changes
     }
 
     /// Returns whether the web's token is still denied by `lost`, or has a newer opt-out that makes
@@ -96,6 +107,9 @@ impl State {
     fn still_has(&self, web: &Web, token: Token, lost: &Choice, new: &Source) -> bool {
         let check = web.check(self, &web.named, self.log_time);
         opt_outs(check, new.topic.purpose).into_iter().any(|one| {
+            if one.kind == ChoiceKind::Erasure {
+                return one.at == lost.at;
+            }
             // The parent's opt-in revokes only the parent's opt-outs.
             if one.origin == Origin::Parent {
                 let is_own = self.namespaces.list_info(one.key.namespace()).is_none()
@@ -147,7 +161,7 @@ impl State {
             own.any(|one| {
                 one.origin == Origin::Here
                     && !one.is_from_account()
-                    && one.purpose() == part
+                    && registry.covers(purpose, one.purpose())
                     && one.is_newer_than(lost)
                     && check.is_valid(one, part)
             })
@@ -167,18 +181,19 @@ impl State {
 }
 
 impl Apply<'_> {
-    /// Keeps the opt-outs that the identifiers around `starts` had in the state `before`.
-    pub fn keep(&mut self, before: &State, starts: &Starts) -> Result<(), Rejection> {
-        let Some((home, _)) = starts.first() else { return Ok(()) };
+    /// Keeps the opt-outs that the identifiers around each of the `groups` had in the state
+    /// `before`. All of a namespace's losses are found first, so their order does not matter.
+    pub fn keep(&mut self, before: &State, groups: &[Starts]) -> Result<(), Rejection> {
+        let Some((home, _)) = groups.iter().flatten().next() else { return Ok(()) };
         for id in before.family(*home) {
-            let mut all = Vec::new();
-            before.for_each_affected(id, starts, |web, one| {
-                if web.people.choices().any(|choice| choice.kind == ChoiceKind::OptOut) {
-                    let mut changes = Derived::default();
-                    before.lost_opt_outs(self.state, web, one, &mut changes);
-                    all.push(changes);
-                }
-            });
+            let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
+            for starts in groups {
+                before.for_each_affected(id, starts, |web, one| {
+                    if web.people.choices().any(Choice::is_refusal) {
+                        all.push(before.lost_opt_outs(self.state, web, one, &mut seen));
+                    }
+                });
+            }
             for changes in all {
                 self.record_derived(changes, Some(Derivation::Kept), None)?;
             }
@@ -193,15 +208,16 @@ impl Apply<'_> {
         child: NamespaceId,
     ) -> Result<(), Rejection> {
         let family = before.family(child);
+        let mut holders = Vec::new();
         for key in before.records.keys() {
             let id = before.namespaces.owner(key.namespace());
             let mut records = before.records.get(&key).iter();
             if family.contains(&id) && records.any(|one| one.opts_out() && !one.is_notice()) {
                 // Only links store a token's type.
-                let token = SubjectToken::new(IdentifierType::NONE, key.token());
-                self.keep(before, &vec![(id, vec![token])])?;
+                holders
+                    .push(vec![(id, vec![SubjectToken::new(IdentifierType::NONE, key.token())])]);
             }
         }
-        Ok(())
+        self.keep(before, &holders)
     }
 }

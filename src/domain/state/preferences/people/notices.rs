@@ -82,7 +82,7 @@ impl State {
 
     fn due_notices(&self, web: &Web, id: Id, cause: EventId) -> Due {
         let mut due = Due::default();
-        let matters = |one: &Choice| is_refusal(one) || one.is_from_account();
+        let matters = |one: &Choice| one.is_refusal() || one.is_from_account();
         if web.notices.is_empty() && !web.people.choices().any(matters) {
             return due;
         }
@@ -152,11 +152,7 @@ fn view_key(web: &Web, token: &SubjectToken) -> Key {
 /// Returns the opt-out or erasure that denies a purpose itself.
 fn newest_opt_out(check: Check<'_>, purpose: PurposeId) -> Option<Denial<'_>> {
     let denials = check.direct_denials(purpose).into_iter();
-    Check::weightiest(denials.filter(|one| is_refusal(one.choice)))
-}
-
-fn is_refusal(choice: &Choice) -> bool {
-    matches!(choice.kind, ChoiceKind::OptOut | ChoiceKind::Erasure)
+    Check::weightiest(denials.filter(|one| one.choice.is_refusal()))
 }
 
 /// A token as its own events describe it.
@@ -222,7 +218,7 @@ impl<'a> View<'a> {
     /// by newer ones. If an account has spoken for the token, the notice hides a lifted one.
     fn misses(&self, purpose: PurposeId, opt_out: &Choice, is_spoken_for: bool) -> bool {
         let denials = self.check().direct_denials(purpose).into_iter().map(|one| one.choice);
-        let denials: Vec<_> = denials.filter(|one| is_refusal(one)).collect();
+        let denials: Vec<_> = denials.filter(|one| one.is_refusal()).collect();
         self.is_lifted(purpose)
             || self.notice_at(purpose).is_some_and(|stored| stored.stated_at() > opt_out.at)
             || denials.iter().all(|one| one.at > opt_out.at)

@@ -419,15 +419,14 @@ impl<'s> Search<'s> {
         for (id, key, origin, Consent { author, is_from_account, record }) in
             self.consents.drain(..)
         {
-            // An opt-out replaces its holder's opt-ins, unless they expire.
+            // An opt-out replaces the opt-ins that named its holder.
             let replaces = |one: &Choice| {
                 (one.kind, one.key) == (ChoiceKind::OptOut, key)
                     && !(one.record.is_signal() || one.record.is_kept())
                     && one.record.revision() > record.revision()
                     && one.at >= record.stated_at()
             };
-            let is_lasting = is_from_account || record.valid_until().is_some();
-            if !is_lasting && web.people[id].choices.about(record.purpose()).any(replaces) {
+            if !is_from_account && web.people[id].choices.about(record.purpose()).any(replaces) {
                 continue;
             }
             let named = web.find(Token { bytes: author, ..key.token() });

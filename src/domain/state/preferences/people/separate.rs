@@ -105,7 +105,7 @@ impl Apply<'_> {
             self.regroup(rows, removed_by)?;
         }
         if let Some(before) = before {
-            self.keep(&before, &starts)?;
+            self.keep(&before, std::slice::from_ref(&starts))?;
         }
         self.update_decisions(first);
         let event = removed_by.unwrap_or(self.command.event_id);

@@ -8,7 +8,9 @@ use crate::state::preferences::Key;
 use crate::state::preferences::store::record::ImportRange;
 use crate::state::preferences::store::records::{Consent, Tie, Tied};
 use crate::state::{State, registry::NamespaceId};
-use crate::{Event, IdentifierType, Mark, SubjectToken, Token, TokenRole, limits};
+use crate::{
+    Event, EventKind, IdentifierType, Mark, Signal, SubjectToken, Token, TokenRole, limits,
+};
 
 /// The number of newer links of its kind from which a repeated link is renewed.
 const RENEWAL_DISTANCE: usize = 8;
@@ -185,6 +187,14 @@ impl State {
 
     /// Links an event's tokens. At the limit, the oldest link of the most numerous kind makes room.
     pub fn tie(&mut self, partition: NamespaceId, tokens: &[SubjectToken], event: &Event) {
+        // The event of a signal or row can omit the request's person. If it had none, a `Linked`
+        // event follows.
+        if event.kind == EventKind::OptOut && matches!(event.signal, Signal::Gpc | Signal::Import) {
+            let ends = self.ends(partition, tokens);
+            if ends.len() > 1 && !ends.iter().any(|end| end.is_personal) {
+                return;
+            }
+        }
         for wanted in self.possible_ties(partition, tokens) {
             let key = Key::new(partition, wanted.0.token);
             let mut tied = self.records.tied(&key).cloned().unwrap_or_else(|| Tied::new(wanted.0));

@@ -1,5 +1,7 @@
 //! Applies a preference change from feature level 20, at which every choice keeps its own date.
 
+use std::collections::BTreeSet;
+
 use super::change::SubjectChange;
 use crate::decision::{Choice, ChoiceKind, Kind};
 use crate::registry::PurposeId;
@@ -129,24 +131,29 @@ impl State {
         checks.any(|check| !check.direct_denials(purpose).is_empty())
     }
 
-    /// Returns whether any identifier in an opt-out's web has an opt-in that is not older.
+    /// Returns whether an opt-out's web has an opt-in that is not older, by date or by arrival.
     fn has_opted_in_since(&self, web: &Web, opt_out: &Statement) -> bool {
         let is_later = |one: &Choice| {
-            one.at >= opt_out.stated_at() || one.record.revision() == opt_out.revision()
+            one.at >= opt_out.stated_at() || one.record.revision() >= opt_out.revision()
         };
         let mut opt_ins = web.people.choices().filter(|one| one.kind == ChoiceKind::OptIn);
         opt_ins.any(|one| is_later(one) && self.registry.answers(one.purpose(), opt_out.purpose()))
     }
 
-    /// Returns the opt-ins that the people in a write have in its namespace and in the children.
+    /// Returns the opt-ins of everyone whom a write reaches, in its namespace and in the children.
     pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> StatementSet {
         if !self.supports(Feature::LatestWish) {
             return self.opt_ins_in_ring(subject);
         }
         let id = self.namespaces.owner(subject.partition);
         let web = self.web_around(id, &self.starts(subject), Depth::Stored);
-        let persons = web.named.iter().flat_map(|id| web.person(*id, |one| web.is_exclusive(one)));
-        let tokens = persons.flat_map(|id| web.spellings_of(id)).map(|one| one.subject.token);
+        let people = &web.people;
+        let near = web.named.iter().flat_map(|id| people.linked(*id).chain([*id]));
+        let reached: BTreeSet<_> = near
+            .flat_map(|id| people[id].person.iter().copied().chain(people.attached(id)).chain([id]))
+            .collect();
+        let tokens =
+            reached.iter().flat_map(|id| web.spellings_of(*id)).map(|one| one.subject.token);
         let stored = tokens.flat_map(|token| self.records.of_token(token));
         let own = stored.filter(|(partition, _)| self.is_within(*partition, id));
         own.flat_map(|(_, records)| records.iter()).copied().filter(Statement::opts_in).collect()

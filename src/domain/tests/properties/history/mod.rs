@@ -132,12 +132,16 @@ fn seeds(full: u32) -> Range<u64> {
     first..first + u64::from(contextualize_config(super::cases(full)).cases)
 }
 
-/// Returns a history without one step, and without each of that step's identifiers.
+/// Returns a history without one step, with a pause in its place, and without each of its
+/// identifiers.
 fn simpler(history: &[Step], index: usize) -> Vec<Vec<Step>> {
     let Some((step, later)) = history.get(index..).and_then(<[_]>::split_first) else {
         return Vec::new();
     };
     let mut steps = vec![Vec::new()];
+    if !matches!(step, Step::Wait(_)) {
+        steps.push(vec![Step::Wait(0)]);
+    }
     if let Some((space, ids @ [_, _, ..], action)) = step.request() {
         for dropped in 0..ids.len() {
             let ids = [&ids[..dropped], &ids[dropped + 1..]].concat();

@@ -199,3 +199,35 @@ fn opt_out_of_ten_digits_does_not_reject_the_opt_in_of_another_identifier() {
         ByValue(Shop, vec![Phone, Account], OptIn(Sms, BACKDATED)),
     ]);
 }
+
+#[test]
+fn kept_opt_out_returns_when_the_own_consent_expires() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Account], OptOut(All, None)),
+        ByValue(Company, vec![Phone, Account], Link),
+        ByValue(Company, vec![Phone], OptIn(Marketing, EXPIRING)),
+        ByValue(Company, vec![Phone], Unlink { keep_opt_outs: true, together: false }),
+        Wait(24),
+    ]);
+}
+
+#[test]
+fn departure_keeps_an_erasure_under_the_token_of_the_parent() {
+    assert_matches_model(&[
+        ByToken(Company, vec![Account, Loyalty], Link),
+        ByValue(Brand, vec![Account], Erase { linked: true, related: false }),
+        ByValue(Company, vec![Device, Loyalty], Link),
+        Detach(Brand),
+    ]);
+}
+
+#[test]
+fn signal_does_not_link_the_attached_identifiers_of_a_person_who_has_answered_it() {
+    assert_matches_model(&[
+        ByToken(Shop, vec![Email], Signal),
+        ByToken(Shop, vec![Email], OptIn(Sms, PLAIN)),
+        ByToken(Shop, vec![Phone, Email, Loyalty], Signal),
+        ByToken(Shop, vec![Email], Unlink { keep_opt_outs: false, together: false }),
+        ByToken(Shop, vec![Loyalty], OptOut(All, None)),
+    ]);
+}

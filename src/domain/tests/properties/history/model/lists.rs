@@ -1,6 +1,6 @@
 //! "Undoing an import", and "Import a list again" in `docs/guides/import-and-scrub.md`.
 
-use super::super::steps::{Action, Ago, List, Outcome, Purpose, Space, Type};
+use super::super::steps::{Action, Ago, List, Outcome, Purpose, Space};
 use super::{Kind, Model, Request, Statement};
 use crate::limits::MAX_CONTRIBUTIONS;
 
@@ -144,15 +144,17 @@ impl Model {
         })
     }
 
-    /// Returns the date of the last opt-in that could revoke a row's opt-out, or 0.
+    /// Returns the date of the last opt-in of an identifier that a row's opt-out can reach, or 0.
     fn last_opt_in(&self, request: Request, purpose: Purpose) -> u64 {
         let view = self.view(request.space, &[]);
-        let holders = request.ids.iter().map(|id| view.token(*id)).flat_map(|token| {
-            let linked = view.connected(token, |other| other.id.kind() != Type::Device);
-            linked.into_iter().chain([token])
-        });
+        let named = request.ids.iter().map(|id| view.token(*id));
+        let holders =
+            named.flat_map(|token| view.neighbors(token).chain([token])).flat_map(|token| {
+                let person = view.person(token);
+                [view.attached(&person), person, vec![token]].concat()
+            });
         let opt_ins = holders.flat_map(|holder| view.statements(holder)).filter(|one| {
-            one.kind.opts_in()
+            (one.kind, one.is_authored) == (Kind::OptIn, false)
                 && purpose.covers(one.purpose)
                 && self.is_within(one.space, request.space)
         });

@@ -54,7 +54,9 @@ impl Model {
         let before = self.clone();
         let top = if related { self.root(request.space) } else { request.space };
         let supplied = self.supplied_tokens(Request { space: top, ..request });
-        for space in SPACES.into_iter().filter(|space| before.is_within(*space, top)) {
+        let mut spaces = SPACES;
+        spaces.sort_by_key(|space| *space != request.space);
+        for space in spaces.into_iter().filter(|space| before.is_within(*space, top)) {
             let view = before.view(space, &[]);
             let deletes = related || space == request.space;
             let named = supplied.iter().filter(|one| related || !deletes || one.space == space);
@@ -78,9 +80,7 @@ impl Model {
                     }
                     let kind = view.kind_of_erasure(view.resolve(holder));
                     // It replaces an earlier one.
-                    self.statements.retain(|one| {
-                        !(one.kind.erases() && (one.space, one.holder) == (space, holder))
-                    });
+                    self.delete(space, holder, |one| one.kind.erases());
                     self.statements.push(Statement::new(
                         space,
                         holder,
@@ -141,13 +141,20 @@ impl Model {
 
 /// Returns the statements that replace an identifier's lost opt-outs. They have the broadest
 /// purposes that deny nothing that was allowed.
-fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement> {
+fn lost_opt_outs<'a>(earlier: &'a View, current: &'a View, holder: Token) -> Vec<Statement> {
     let (old, new) = (earlier.resolve(holder), current.resolve(holder));
     if earlier.statements(old).next().is_none() && earlier.neighbors(old).next().is_none() {
         return Vec::new();
     }
     let before = |purpose| Evaluation::new(earlier, &[old], purpose);
     let after = |purpose| Evaluation::new(current, &[new], purpose);
+    // A child that leaves can lose an erasure, which is stored under the parent's token.
+    let has_left = earlier.model.root(earlier.space) != current.model.root(current.space);
+    let refusals = |evaluation: Evaluation<'a>, token| {
+        let erasures =
+            evaluation.blocks(token).into_iter().filter(|one| has_left && one.kind.erases());
+        erasures.chain(evaluation.opt_outs(token)).collect::<Vec<_>>()
+    };
     let stays_allowed = |part, opt_out: &Statement| {
         before(part).consents(old).any(|own| own.kind == Kind::OptIn && own.revokes(opt_out))
     };
@@ -157,10 +164,10 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
     };
     let mut kept: Vec<Statement> = Vec::new();
     for purpose in NONESSENTIAL {
-        let mut opt_outs = before(purpose).opt_outs(old);
+        let mut opt_outs = refusals(before(purpose), old);
         opt_outs.sort_by_key(|one| Reverse((one.at, stays_anonymous(one))));
         for opt_out in opt_outs {
-            let denied = |part| before(part).opt_outs(old).iter().any(|one| one.at == opt_out.at);
+            let denied = |part| refusals(before(part), old).iter().any(|one| one.at == opt_out.at);
             let mut parts = NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
             if !parts.all(|part| denied(part) || stays_allowed(part, opt_out)) {
                 continue;
@@ -179,7 +186,9 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
             let replaces = |one: &Statement| {
                 let is_own =
                     current.resolve(one.holder) == new && !matches!(one.kind, Kind::Entry(_));
-                if is_parents(current, one) {
+                if one.kind.erases() {
+                    one.at == copy.at
+                } else if is_parents(current, one) {
                     is_parents(earlier, opt_out)
                         && (one.at == copy.at || is_own && one.at > copy.at)
                 } else {
@@ -187,7 +196,7 @@ fn lost_opt_outs(earlier: &View, current: &View, holder: Token) -> Vec<Statement
                 }
             };
             let covering = kept.iter().filter(|one| one.purpose.covers(purpose));
-            if !covering.chain(after(purpose).opt_outs(new)).any(replaces) {
+            if !covering.chain(refusals(after(purpose), new)).any(replaces) {
                 kept.push(copy);
             }
         }

@@ -49,7 +49,8 @@ impl Model {
             let is_personal = view.is_personal(holder) && view.links(holder).next().is_some();
             self.delete(request.space, opt_out.holder, |old| {
                 matches!(old.kind, Kind::OptIn | Kind::Pending)
-                    && (old.purpose, old.until) == (purpose, None)
+                    && old.purpose == purpose
+                    && (old.until.is_none() || old.is_authored)
                     && old.at <= at
             });
             self.add_opt_out(opt_out, is_personal);
