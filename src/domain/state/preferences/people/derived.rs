@@ -110,6 +110,10 @@ impl State {
 }
 
 impl Derived {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Gives an identifier an opt-out, unless that would bring back data from before its erasure.
     pub fn set(&mut self, state: &State, id: NamespaceId, heir: &SubjectToken, source: &Source) {
         if !state.is_forgotten_since(id, heir.token, source.time()) {

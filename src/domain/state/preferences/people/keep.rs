@@ -50,7 +50,7 @@ impl Standing {
 
 impl State {
     /// Returns the opt-outs that an identifier of this state's `web` loses in the state `after`.
-    /// Skips the tokens that are already `seen`.
+    /// Skips the tokens that a complete web has already `seen`.
     fn lost_opt_outs(
         &self,
         after: &Self,
@@ -69,7 +69,7 @@ impl State {
         let is_forgotten = |at| {
             is_erased && tokens.iter().any(|one| after.is_forgotten_since(namespace, one.token, at))
         };
-        for token in tokens.iter().filter(|one| seen.insert(one.token)) {
+        for token in tokens.iter().filter(|one| web.is_truncated || seen.insert(one.token)) {
             let token = after.extended(namespace, token.without_parent());
             let now =
                 after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);
@@ -190,7 +190,8 @@ impl Apply<'_> {
             for starts in groups {
                 before.for_each_affected(id, starts, |web, one| {
                     if web.people.choices().any(Choice::is_refusal) {
-                        all.push(before.lost_opt_outs(self.state, web, one, &mut seen));
+                        let lost = before.lost_opt_outs(self.state, web, one, &mut seen);
+                        all.extend((!lost.is_empty()).then_some(lost));
                     }
                 });
             }

@@ -187,9 +187,8 @@ impl State {
 
     /// Links an event's tokens. At the limit, the oldest link of the most numerous kind makes room.
     pub fn tie(&mut self, partition: NamespaceId, tokens: &[SubjectToken], event: &Event) {
-        // The event of a signal or row can omit the request's person. If it had none, a `Linked`
-        // event follows.
-        if event.kind == EventKind::OptOut && matches!(event.signal, Signal::Gpc | Signal::Import) {
+        // A signal's event can omit the person. If the request named none, a `Linked` event follows.
+        if (event.kind, event.signal) == (EventKind::OptOut, Signal::Gpc) {
             let ends = self.ends(partition, tokens);
             if ends.len() > 1 && !ends.iter().any(|end| end.is_personal) {
                 return;

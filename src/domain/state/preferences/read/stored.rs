@@ -7,29 +7,24 @@ use super::decide::Evaluation;
 use crate::decision::{Check, Choice, ChoiceKind, Denial, Finding, Id, Kind, Origin};
 use crate::registry::PurposeId;
 use crate::state::preferences::people::web::Notice;
-use crate::state::preferences::{Depth, Search, Web};
+use crate::state::preferences::{Depth, Search, Statement, Web};
 use crate::{Decision, DecisionQuery, Millis, Reason, State, SubjectToken, Verdict};
 
+/// Returns whether a record can affect a purpose. A node ignores the others, which a gate may lack.
+fn matters(Check { registry, .. }: Check<'_>, record: &Statement, purpose: PurposeId) -> bool {
+    registry.overlap(record.purpose(), purpose) || registry.is_related(record.purpose(), purpose)
+}
+
 impl Web {
-    /// Returns whether the `finding` of a web of notices holds for any links and at any time.
+    /// Returns whether every possible set of links leads to the `finding` of a web of notices.
     ///
     /// Notices give each identifier its answer when it is checked alone. An opt-out counts in a
     /// larger check only if it does so for one of them, but the others can outrank it.
     pub fn is_certain(&self, check: Check<'_>, purpose: PurposeId, finding: Finding<'_>) -> bool {
         let people = &self.people;
-        // A gate may lack the records of other purposes, and must get the same result.
-        let matters = |stated| {
-            check.registry.overlap(stated, purpose) || check.registry.is_related(stated, purpose)
-        };
-        let is_lifted = |one: &Notice| one.record.is_lifted() && matters(one.record.purpose());
-        // An ALLOW reports the next expiry, whatever its purpose.
-        let can_expire = |one: &Choice| {
-            one.record.valid_until().is_some() && (matters(one.purpose()) || !finding.denies())
-        };
-        if self.is_truncated
-            || self.notices.iter().any(is_lifted)
-            || people.choices().any(can_expire)
-        {
+        let is_lifted =
+            |one: &Notice| one.record.is_lifted() && matters(check, &one.record, purpose);
+        if self.is_truncated || self.notices.iter().any(is_lifted) {
             return false;
         }
         if self.named.len() == 1 {
@@ -115,7 +110,12 @@ impl Evaluation<'_> {
         let web = Search::new(state, namespace, Depth::Notices).run([(namespace, query.tokens)]);
         let check = web.check(state, &web.named, self.at);
         let finding = self.find(&web, check);
-        web.is_certain(check, self.id, finding).then(|| self.verdict_for(&web, finding))
+        // An ALLOW reports the next expiry, whatever its purpose.
+        let can_expire = web.people.choices().any(|Choice { record, .. }| {
+            record.valid_until().is_some() && (!finding.denies() || matters(check, record, self.id))
+        });
+        (!can_expire && web.is_certain(check, self.id, finding))
+            .then(|| self.verdict_for(&web, finding))
     }
 }
 

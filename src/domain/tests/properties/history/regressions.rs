@@ -231,3 +231,13 @@ fn signal_does_not_link_the_attached_identifiers_of_a_person_who_has_answered_it
         ByToken(Shop, vec![Loyalty], OptOut(All, None)),
     ]);
 }
+
+#[test]
+fn row_links_the_attached_identifiers_of_a_person_who_keeps_an_earlier_date() {
+    assert_matches_model(&[
+        ByToken(Shop, vec![Email], Import(Crm, Mail, Some(Ago(9)))),
+        ByToken(Shop, vec![Phone, Email, Loyalty], AppendIfNew(Crm, Mail, Some(Ago(1)))),
+        ByToken(Shop, vec![Email], Unlink { keep_opt_outs: false, together: false }),
+        ByToken(Shop, vec![Loyalty], OptOut(All, None)),
+    ]);
+}

@@ -111,6 +111,7 @@ impl Model {
             ago.is_some() && !is_dated && entry.is_some_and(|entry| entry.statement.at < at)
         };
         let unnamed: Vec<_> = statements.iter().filter(keeps_date).map(|one| one.holder).collect();
+        let has_new_entry = statements.iter().any(|one| self.find_entry(one, list).is_none());
         for mut statement in statements {
             statement.is_anonymous = statement.named.iter().all(|token| unnamed.contains(token));
 
@@ -133,6 +134,12 @@ impl Model {
         }
         let mut linked = self.without_placeholders(request);
         linked.retain(|token| !self.is_forgotten(request.space, *token));
+        if has_new_entry {
+            // Without those identifiers, the row may name no person.
+            let named: Vec<_> =
+                linked.iter().copied().filter(|one| !unnamed.contains(one)).collect();
+            self.link(&named, Some(imports));
+        }
         self.link(&linked, Some(imports));
     }
 
