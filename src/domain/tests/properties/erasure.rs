@@ -156,7 +156,7 @@ impl Follower {
 /// Erases a person, checks the immediate effects, and returns the erased tokens.
 fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
     let scope = driven.state.erasure_scope(&command).unwrap().0;
-    let tokens = scope
+    let tokens: Tokens = scope
         .iter()
         .flat_map(|(name, tokens)| tokens.iter().map(|one| (name.clone(), one.token)))
         .collect();
@@ -169,19 +169,26 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
     let denied = written
         .map(|event| (event.namespace.clone().unwrap(), event.tokens[0].subject.token))
         .collect();
-    // An erased identifier's opt-in in one namespace revokes no kept opt-out in another.
-    let is_kept_by_relative = |text| {
+    // An erased identifier's opt-in in one namespace no longer revokes the opt-outs of another.
+    let is_denied_by_relative = |text| {
         let own = Some(namespace(text));
         let (earlier, new) = driven.events.split_at(start);
         let is_kept =
             |one: &Event| matches!(one.derivation, Some(Derivation::Kept | Derivation::KeptPart));
-        earlier.iter().any(|one| one.namespace == own && one.opted_in_at().is_some())
-            && new.iter().any(|one| one.namespace != own && is_kept(one))
+        let mut others = earlier.iter().filter(|one| one.namespace != own);
+        let has_opt_out = others.any(|one| one.kind == EventKind::OptOut);
+        let is_erased = |one: &SubjectToken| tokens.contains(&(namespace(text), one.token));
+        let mut opt_ins =
+            earlier.iter().filter(|one| one.namespace == own && one.opted_in_at().is_some());
+        opt_ins.any(|opt_in| {
+            has_opt_out && opt_in.subjects().any(is_erased)
+                || new.iter().any(|one| one.namespace != own && is_kept(one))
+        })
     };
     for (check, verdict) in verdicts(state, driven.now) {
         if names_any(state, check, &tokens) || names_any(state, check, &denied) {
             assert_eq!(verdict.reason, Reason::OptedOut, "an erased person is allowed: {check:?}");
-        } else if verdict.reason != Reason::OptedOut || !is_kept_by_relative(check.0) {
+        } else if verdict.reason != Reason::OptedOut || !is_denied_by_relative(check.0) {
             assert_eq!(verdict.reason, before[&check].reason, "{check:?}");
         }
     }

@@ -95,8 +95,8 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
             Detach(Brand),
             ByValue(Brand, vec![Account], UNLINK),
         ]),
-        // Exception: a former child loses an erasure that it had only under the parent's token.
-        (Brand, Email, DefaultAllow, vec![
+        // A former child keeps an erasure that it had only under the parent's token.
+        (Brand, Email, OptedOut, vec![
             ByToken(Company, vec![Email], ERASE),
             ByValue(Brand, vec![Email, Account], Link),
             Detach(Brand),

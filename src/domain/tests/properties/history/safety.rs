@@ -237,6 +237,17 @@ fn arrival_order_and_redelivery_change_no_answer() {
         ordered.retain(|&index| {
             dated(&history[index], Ago(0)).is_some() && !is_deleted(history, index)
         });
+        // The author of a choice depends on whether its other identifiers are crowds yet.
+        let mut model = Model::new();
+        for step in sibling.into_iter().chain(ordered.iter().map(|index| &history[*index])) {
+            let _ = model.apply(step);
+        }
+        ordered.retain(|&index| {
+            history[index].request().is_some_and(|(_, ids, action)| {
+                let names_crowd = ids.iter().any(|id| model.is_crowd_anywhere(*id));
+                matches!(action, Action::Link) || ids.len() == 1 || !names_crowd
+            })
+        });
         let mut shuffled = ordered.clone();
         shuffled.extend(ordered.iter().filter(|_| rng.random_bool(0.3)));
         shuffled.shuffle(&mut rng);

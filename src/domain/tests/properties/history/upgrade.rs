@@ -1,8 +1,9 @@
 //! Raises the feature level after a history at an earlier one.
 
 use super::cluster::{Cluster, namespace, token};
+use super::examples::PLAIN;
 use super::model::Model;
-use super::steps::{Action, Id, SPACES, Space, Step};
+use super::steps::{Action, Id, Purpose, SPACES, Space, Step};
 use super::{assert_all, checks, decision, seeds};
 use crate::{Decision, Derivation, FEATURE_LEVEL};
 
@@ -132,4 +133,16 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
 fn raise_from_level_19_ends_only_denials_that_model_ends() {
     let start = Cluster::at_level(COPYING_LEVEL);
     assert_all(seeds(1280), |history| allows_only_with_model(start.clone(), history));
+}
+
+#[test]
+fn raise_attributes_a_signal_that_a_person_has_repeated() {
+    let history = [
+        (vec![Id::Phone], Action::Signal),
+        (vec![Id::WorkEmail], Action::OptIn(Purpose::Profiling, PLAIN)),
+        (vec![Id::Phone, Id::Email], Action::Signal),
+        (vec![Id::Email], Action::OptIn(Purpose::Mail, PLAIN)),
+    ];
+    let history = history.map(|(ids, action)| Step::ByValue(Space::Shop, ids, action));
+    assert_eq!(allows_only_with_model(Cluster::at_level(COPYING_LEVEL), &history), Ok(()));
 }

@@ -69,9 +69,14 @@ impl Model {
             first(*token).is_some_and(|signal| opt_ins.any(|one| one.revokes(signal)))
         };
         let mut signals = self.statements_of(request, Kind::Signal, GPC_PURPOSE, self.now);
-        signals.retain(|signal| first(signal.holder).is_none());
+        let repeats: Vec<_> = signals.extract_if(.., |one| first(one.holder).is_some()).collect();
         for signal in &mut signals {
             signal.is_anonymous = signal.named.iter().all(has_answered);
+        }
+        // Level 19 stores the event of a repeat, from which the migration guesses the author.
+        for Statement { holder, named, .. } in repeats {
+            let is_first = |one: &&mut Statement| (one.holder, one.kind) == (holder, Kind::Signal);
+            self.statements.iter_mut().filter(is_first).for_each(|one| one.named.extend(&named));
         }
         self.statements.extend(signals);
         self.share_and_link(request);

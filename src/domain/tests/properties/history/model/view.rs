@@ -1,6 +1,6 @@
 //! Rules 2 and 3: the people, the attached identifiers and the statements that a namespace sees.
 
-use super::super::steps::{Id, Space, Type};
+use super::super::steps::{Id, SPACES, Space, Type};
 use super::links::Link;
 use super::{Kind, Model, Statement, Token};
 use crate::Mark;
@@ -69,6 +69,10 @@ impl Model {
         linked.dedup();
         view.crowds = linked.into_iter().filter(|token| view.has_too_many_links(*token)).collect();
         view
+    }
+
+    pub fn is_crowd_anywhere(&self, id: Id) -> bool {
+        SPACES.iter().any(|space| self.view(*space, &[]).crowds.iter().any(|one| one.id == id))
     }
 
     /// Returns the number of crowds that a namespace sees.
