@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::company::{Check, Company, Step, Target, histories, namespace, verdicts};
+use super::company::{
+    Check, Company, NAMESPACES, Step, Target, histories, namespace, token, verdicts,
+};
 use crate::*;
 
 fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
@@ -15,9 +17,9 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
     let mut denied: BTreeSet<Check> = BTreeSet::new();
     let mut opt_ins: Vec<(&str, u8)> = Vec::new();
     let mut named_together: Vec<&[u8]> = Vec::new();
-    // The opt-ins of namespaces without a parent, which no family knows yet.
-    let mut unshared: Vec<(&str, u8)> = Vec::new();
+    let mut shared = BTreeSet::new();
     for step in history {
+        let first = company.driven.events.len();
         let approved = company.play(step);
         if let Step::OptOut(target, ..)
         | Step::OptIn { target, .. }
@@ -39,20 +41,16 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
         if let Step::OptIn { target, purpose, .. } = step {
             opt_ins.extend(target.people.iter().map(|person| (*purpose, *person)));
         }
-        // An opt-in starts to count in the family when a write first shares its identifier.
-        if let Some(target) =
-            step.target().filter(|_| level >= 20 && !matches!(step, Step::Unlink(_)))
-        {
-            let is_child = |name| company.driven.state.parent(&namespace(name)).is_some();
-            let shared = unshared.extract_if(.., |(child, person)| {
-                is_child(child)
-                    && target.people.contains(person)
-                    && (target.namespace == *child || target.namespace == "co" && target.by_value)
-            });
-            consenting.extend(shared.map(|(_, person)| person));
-            if matches!(step, Step::OptIn { .. }) && !is_child(target.namespace) {
-                unshared.extend(target.people.iter().map(|person| (target.namespace, *person)));
-            }
+        // A person's opt-ins and opt-outs meet when a child first shares their identifier.
+        let stated = company.driven.events[first..].iter().filter(|one| one.derivation.is_none());
+        let extended = stated.flat_map(Event::subjects).filter(|one| one.parent_token.is_some());
+        for subject in extended.filter(|one| level >= 20 && shared.insert(one.token)) {
+            let is_theirs = |person: &u8| {
+                NAMESPACES
+                    .iter()
+                    .any(|name| token(&namespace(name), *person).token == subject.token)
+            };
+            consenting.extend(opt_ins.iter().map(|(_, person)| *person).filter(is_theirs));
         }
         // From feature level 20, an opt-out ends for the whole person where it was made.
         while let Some(&linked) = named_together
@@ -135,4 +133,18 @@ fn level_9_fixes_widenings_possible_at_level_8() {
         assert!(play(history, 8).is_err(), "{history:?}");
         play(history, FEATURE_LEVEL).unwrap();
     }
+}
+
+#[test]
+fn opt_in_counts_for_the_person_once_a_child_shares_its_identifier() {
+    let target =
+        |namespace, people: &[u8]| Target { namespace, people: people.to_vec(), by_value: true };
+    let history = [
+        Step::OptOut(target("co", &[0]), "sale", None),
+        Step::OptOut(target("co", &[0, 1]), "marketing", None),
+        opt_in("sale", 0),
+        Step::OptOut(target("b1", &[1]), "marketing", None),
+        Step::OptOut(target("b1", &[0]), "marketing", None),
+    ];
+    play(&history, FEATURE_LEVEL).unwrap();
 }

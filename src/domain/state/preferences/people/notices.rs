@@ -258,8 +258,10 @@ impl<'a> View<'a> {
             return Some(spoken.record.event_id());
         }
         let expires = |one: &Choice| one.record.valid_until().is_some();
+        // A gate forwards the check if the token has such an opt-in itself, for this purpose.
+        let warns = |one: &Choice| expires(one) && actual.registry.covers(one.purpose(), purpose);
         let will_return = web.people.choices().any(expires)
-            && !self.people.choices().any(expires)
+            && !self.people.choices().any(warns)
             && newest_opt_out(Check { now: Millis::MAX, ..actual }, purpose).is_some();
         will_return.then_some(cause)
     }

@@ -241,3 +241,13 @@ fn row_links_the_attached_identifiers_of_a_person_who_keeps_an_earlier_date() {
         ByToken(Shop, vec![Loyalty], OptOut(All, None)),
     ]);
 }
+
+#[test]
+fn expiring_consent_to_another_purpose_does_not_hide_a_returning_opt_out() {
+    assert_matches_model(&[
+        ByValue(Shop, vec![Account], OptOut(All, None)),
+        ByValue(Shop, vec![Account], OptIn(All, EXPIRING)),
+        ByValue(Shop, vec![Account, Email], OptIn(Sms, EXPIRING)),
+        Wait(24),
+    ]);
+}
