@@ -450,13 +450,12 @@ impl<'s> Search<'s> {
         }
     }
 
-    pub(super) fn has_consent_from_account(&self, id: Id) -> bool {
-        self.consents.iter().any(|(holder, .., one)| *holder == id && one.is_from_account)
+    pub(super) fn consents_of(&self, id: Id) -> impl Iterator<Item = &Consent> {
+        self.consents.iter().filter(move |(holder, ..)| *holder == id).map(|(.., one)| one)
     }
 
     pub(super) fn has_stored_author(&self, id: Id, record: &Statement) -> bool {
-        let mut all = self.consents.iter();
-        all.any(|(holder, .., one)| *holder == id && one.record.revision() == record.revision())
+        self.consents_of(id).any(|one| one.record.revision() == record.revision())
     }
 }
 

@@ -110,9 +110,9 @@ impl Search<'_> {
                 followed.resize(self.web.people.identifiers.len(), false);
                 let one = &self.web.people[id];
                 let leads_on = one.reaches_users() || self.web.named.contains(&id);
-                // An account's opt-in counts for a neighboring number only if their link is known.
+                // An author's opt-in counts for a neighboring number only if their link is known.
                 let is_spoken_for = || {
-                    self.has_consent_from_account(id)
+                    self.consents_of(id).any(|own| own.is_from_account || one.reaches_users())
                         && self.web.people.linked(id).any(|other| self.web.named.contains(&other))
                 };
                 if !followed[id]

@@ -251,3 +251,24 @@ fn expiring_consent_to_another_purpose_does_not_hide_a_returning_opt_out() {
         Wait(24),
     ]);
 }
+
+#[test]
+fn departure_keeps_the_opt_out_of_ten_digits_for_a_number_without_links() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Phone, WorkEmail], Link),
+        ByToken(Company, vec![Digits], OptOut(Mail, None)),
+        ByValue(Company, vec![WorkEmail], Mark(Placeholder)),
+        Detach(Brand),
+    ]);
+}
+
+#[test]
+fn check_of_a_device_finds_the_author_of_an_opt_in_on_its_neighbor() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Account, Loyalty], OptIn(Marketing, PLAIN)),
+        ByToken(Company, vec![Loyalty], OptIn(Marketing, EXPIRING)),
+        ByToken(Brand, vec![Loyalty], DatedOptOut(Marketing, Ago(4))),
+        ByValue(Company, vec![Loyalty, Device], Link),
+        Wait(24),
+    ]);
+}

@@ -102,7 +102,12 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
                     && event.subjects().any(|one| tokens.contains(&one.token))
             })
         };
+        // At level 19, a parent's unlink leaves the devices that a child has attached.
+        let leaves_device =
+            matches!(step.request(), Some((Space::Company, _, Action::Unlink { .. })))
+                && next_model.devices_in_children() < model.devices_in_children();
         let has_same_outcome = has_same_outcome
+            && !leaves_device
             && next_model.shared_marks() == 0
             && next_model.newly_kept(&model).iter().all(was_written);
         next_model.join_rings(false);

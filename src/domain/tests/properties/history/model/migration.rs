@@ -39,6 +39,12 @@ impl Model {
         self.marks.values().filter(|mark| **mark == Mark::Shared).count()
     }
 
+    /// Returns the number of the children's links to devices.
+    pub fn devices_in_children(&self) -> usize {
+        let links = self.links.iter().filter(|link| self.children.contains(&link.space()));
+        links.filter(|link| link.ends.iter().any(|end| end.id.kind() == Type::Device)).count()
+    }
+
     /// Returns the namespace, identifier and kind of each opt-out that the last step has kept.
     pub fn newly_kept(&self, before: &Self) -> Vec<(Space, Id, Derivation)> {
         let key = |one: &Statement| (one.space, one.holder, one.kind, one.purpose, one.at);

@@ -143,7 +143,9 @@ impl Model {
 /// purposes that deny nothing that was allowed.
 fn lost_opt_outs<'a>(earlier: &'a View, current: &'a View, holder: Token) -> Vec<Statement> {
     let (old, new) = (earlier.resolve(holder), current.resolve(holder));
-    if earlier.statements(old).next().is_none() && earlier.neighbors(old).next().is_none() {
+    let mut own =
+        earlier.hashes(old).into_iter().chain([old]).flat_map(|one| earlier.statements(one));
+    if own.next().is_none() && earlier.neighbors(old).next().is_none() {
         return Vec::new();
     }
     let before = |purpose| Evaluation::new(earlier, &[old], purpose);
