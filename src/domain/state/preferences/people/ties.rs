@@ -187,7 +187,7 @@ impl State {
 
     /// Links an event's tokens. At the limit, the oldest link of the most numerous kind makes room.
     pub fn tie(&mut self, partition: NamespaceId, tokens: &[SubjectToken], event: &Event) {
-        // A signal's event can omit the person. If the request named none, a `Linked` event follows.
+        // A signal's event can omit the person. For a request without one, `Linked` follows.
         if (event.kind, event.signal) == (EventKind::OptOut, Signal::Gpc) {
             let ends = self.ends(partition, tokens);
             if ends.len() > 1 && !ends.iter().any(|end| end.is_personal) {
