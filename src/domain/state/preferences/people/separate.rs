@@ -5,7 +5,7 @@ use super::notices::Cause;
 use super::person::Subject;
 use super::search::Depth;
 use super::web::{Starts, Web};
-use crate::decision::{Id, Kind};
+use crate::decision::{Id, Kind, Role};
 use crate::state::preferences::Key;
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
@@ -67,8 +67,9 @@ impl State {
             let edges = web.edges_of(*address).filter(|edge| edge.revision.is_some());
             let accounts = edges
                 .filter(|edge| edge.kind == Kind::Account && self.is_within(edge.namespace, id));
-            let sides =
-                accounts.filter_map(|edge| Some(web.named.contains(&web.find(edge.to.token)?)));
+            let accounts = accounts.filter_map(|edge| web.find(edge.to.token));
+            let real = accounts.filter(|one| web.people[*one].role != Role::Placeholder);
+            let sides = real.map(|one| web.named.contains(&one));
             web.people[*address].kind == Kind::Email
                 && [true, false].iter().all(|side| sides.clone().any(|found| found == *side))
         };

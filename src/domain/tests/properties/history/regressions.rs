@@ -272,3 +272,14 @@ fn check_of_a_device_finds_the_author_of_an_opt_in_on_its_neighbor() {
         Wait(24),
     ]);
 }
+
+#[test]
+fn split_does_not_mark_an_address_whose_other_account_is_a_placeholder() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Email], Signal),
+        ByToken(Brand, vec![OtherAccount], Mark(Shared)),
+        ByToken(Company, vec![OtherAccount], Mark(Placeholder)),
+        ByToken(Brand, vec![Email, Account, Device, OtherAccount], Link),
+        ByValue(Company, vec![Account], Unlink { keep_opt_outs: false, together: true }),
+    ]);
+}
