@@ -146,6 +146,23 @@ pub fn token_in(state: &State, namespace: &Namespace, person: u8) -> SubjectToke
     SubjectToken { parent_token, ..token(namespace, person) }
 }
 
+/// Returns the people with an opt-in for whom a child first shares its token at or after the event
+/// with the index `first`. That opt-in can then revoke the opt-outs of the other namespace.
+pub fn newly_shared(events: &[Event], first: usize) -> Vec<u8> {
+    let shares = |events: &[Event], own: &SubjectToken| {
+        let mut stated =
+            events.iter().filter(|one| one.derivation.is_none()).flat_map(Event::subjects);
+        stated.any(|one| one.token == own.token && one.parent_token.is_some())
+    };
+    let is_new = |person: &u8| {
+        let tokens = NAMESPACES.map(|name| token(&namespace(name), *person));
+        let opt_ins = events.iter().filter(|one| one.opted_in_at().is_some());
+        tokens.iter().any(|own| shares(&events[first..], own) && !shares(&events[..first], own))
+            && opt_ins.flat_map(Event::subjects).any(|one| tokens.contains(&one.without_parent()))
+    };
+    PEOPLE.into_iter().filter(is_new).collect()
+}
+
 /// The namespace, person, purpose and region of a consent check.
 pub type Check = (&'static str, u8, &'static str, Option<&'static str>);
 

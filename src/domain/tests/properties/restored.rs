@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::company::{Check, Company, Step, Target, histories, verdicts};
+use super::company::{Check, Company, Step, Target, histories, newly_shared, verdicts};
 use super::player::Player;
 use super::script::{NAMESPACES, PURPOSES, SUBJECTS, scripts};
 use crate::{fixtures::*, *};
@@ -141,10 +141,17 @@ proptest! {
             verdicts.get(check).is_some_and(|verdict| verdict.decision == Decision::Deny);
         let (then, then_aged) = (verdicts(&then.state, then.now), verdicts(&then.state, now));
         let latest = verdicts(&company.driven.state, now);
+        // A restore keeps the shared tokens, through which an earlier opt-in can end a denial.
+        let shared = newly_shared(&company.driven.events, until);
+        let shares_opt_in = earlier.iter().any(|step| {
+            matches!(step, Step::OptIn { target, .. }
+                if target.people.iter().any(|person| shared.contains(person)))
+        });
         for (check, verdict) in &restored {
-            if denied(&then, check) || denied(&latest, check) {
+            if denied(&then, check) && !shares_opt_in || denied(&latest, check) {
                 prop_assert_eq!(verdict.decision, Decision::Deny, "{:?}", check);
             } else if then.contains_key(check)
+                && !denied(&then, check)
                 && !denied(&then_aged, check)
                 && !is_restricted(&history, later, *check)
             {

@@ -5,9 +5,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::company::{
-    Check, Company, NAMESPACES, Step, Target, histories, namespace, token, verdicts,
-};
+use super::company::{Check, Company, Step, Target, histories, newly_shared, verdicts};
 use crate::*;
 
 fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
@@ -17,7 +15,7 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
     let mut denied: BTreeSet<Check> = BTreeSet::new();
     let mut opt_ins: Vec<(&str, u8)> = Vec::new();
     let mut named_together: Vec<&[u8]> = Vec::new();
-    let mut shared = BTreeSet::new();
+
     for step in history {
         let first = company.driven.events.len();
         let approved = company.play(step);
@@ -41,16 +39,8 @@ fn play(history: &[Step], level: u32) -> Result<(), TestCaseError> {
         if let Step::OptIn { target, purpose, .. } = step {
             opt_ins.extend(target.people.iter().map(|person| (*purpose, *person)));
         }
-        // A person's opt-ins and opt-outs meet when a child first shares their identifier.
-        let stated = company.driven.events[first..].iter().filter(|one| one.derivation.is_none());
-        let extended = stated.flat_map(Event::subjects).filter(|one| one.parent_token.is_some());
-        for subject in extended.filter(|one| level >= 20 && shared.insert(one.token)) {
-            let is_theirs = |person: &u8| {
-                NAMESPACES
-                    .iter()
-                    .any(|name| token(&namespace(name), *person).token == subject.token)
-            };
-            consenting.extend(opt_ins.iter().map(|(_, person)| *person).filter(is_theirs));
+        if level >= 20 {
+            consenting.extend(newly_shared(&company.driven.events, first));
         }
         // From feature level 20, an opt-out ends for the whole person where it was made.
         while let Some(&linked) = named_together

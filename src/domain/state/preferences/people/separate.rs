@@ -160,7 +160,12 @@ impl Apply<'_> {
             if has_link && state.is_within(id, within) {
                 let own = all.iter().filter(|one| state.is_within(id, one.namespace));
                 let tokens = own.map(|one| one.subject.without_parent());
-                let tokens = tokens.filter(|one| state.has_links_in(id, one.token)).collect();
+                // An account's opt-in can be stored here although a relative has the link.
+                let is_stored = |one: &SubjectToken| {
+                    state.has_links_in(id, one.token)
+                        || state.records.tied(&Key::new(id, one.token)).is_some()
+                };
+                let tokens = tokens.filter(is_stored).collect();
                 self.record_unlinked(id, tokens, derivation, None)?;
             }
         }

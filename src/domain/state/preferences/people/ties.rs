@@ -2,6 +2,7 @@
 
 use smallvec::SmallVec;
 
+use super::search::Depth;
 use super::web::Web;
 use crate::decision::{Id, Kind};
 use crate::state::preferences::Key;
@@ -236,7 +237,10 @@ impl State {
     /// Removes the links of `tokens` in a namespace and its lists, with the consents that depend on
     /// them. With `together`, they stay linked to each other and to their devices.
     pub fn untie(&mut self, id: NamespaceId, tokens: &[SubjectToken], together: bool) {
-        let web = self.web(id, tokens);
+        // Only the search of a write finds the other ends of a new placeholder's links.
+        let depth =
+            if self.mark(id, tokens) == Mark::Placeholder { Depth::Write } else { Depth::Check };
+        let web = self.web_around(id, &vec![(id, tokens.to_vec())], depth);
         let is_named = |one: Id| web.named.contains(&one);
         for spelling in &web.spellings {
             let (one, token) = (spelling.identifier, spelling.subject.token);

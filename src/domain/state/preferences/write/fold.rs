@@ -284,14 +284,17 @@ impl Records {
                 } else if update.applies(registry, own) {
                     let replaced = update.replaced(own);
                     let mut record = update.record(replaced, update.time(replaced));
-                    // A newer opt-in keeps a revision that ties it to its request's opt-outs.
+                    // A newer opt-in keeps its expiry, and a revision that ties it to its
+                    // request's opt-outs.
                     if naming.with_person.is_some()
                         && record.opts_in()
                         && record.stated_at() > update.stated_at
                         && replaced.is_some_and(|newer| {
-                            own.iter()
-                                .any(|one| one.opts_out() && one.revision() == newer.revision())
-                                && !registry.outdates(newer.purpose(), newer.revision())
+                            newer.valid_until().or(record.valid_until()).is_some()
+                                || own
+                                    .iter()
+                                    .any(|one| one.opts_out() && one.revision() == newer.revision())
+                                    && !registry.outdates(newer.purpose(), newer.revision())
                         })
                     {
                         let trace = update.record(None, Millis(0));

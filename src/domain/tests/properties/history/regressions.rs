@@ -283,3 +283,32 @@ fn split_does_not_mark_an_address_whose_other_account_is_a_placeholder() {
         ByValue(Company, vec![Account], Unlink { keep_opt_outs: false, together: true }),
     ]);
 }
+
+#[test]
+fn opt_in_of_an_account_does_not_return_when_it_is_no_longer_a_placeholder() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Account, Email], Signal),
+        ByValue(Brand, vec![Device, Account], OptIn(Marketing, PLAIN)),
+        ByValue(Brand, vec![Account], Mark(Placeholder)),
+        ByValue(Brand, vec![Account], Mark(Shared)),
+    ]);
+}
+
+#[test]
+fn backdated_opt_in_leaves_the_expiry_of_a_newer_one_behind_an_opt_out() {
+    assert_matches_model(&[
+        ByValue(Shop, vec![Phone], OptIn(All, EXPIRING)),
+        ByValue(Shop, vec![Account, Phone], OptOut(All, None)),
+        ByValue(Shop, vec![Email, Phone], OptIn(All, BACKDATED)),
+        Wait(24),
+    ]);
+}
+
+#[test]
+fn split_in_the_parent_keeps_the_opt_in_of_an_account_for_its_number() {
+    assert_matches_model(&[
+        ByToken(Company, vec![Account, Phone], Link),
+        ByValue(Brand, vec![Account, Loyalty], OptIn(Marketing, PLAIN)),
+        ByValue(Company, vec![Account, Phone], Unlink { keep_opt_outs: false, together: true }),
+    ]);
+}

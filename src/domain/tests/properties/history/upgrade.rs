@@ -1,11 +1,13 @@
 //! Raises the feature level after a history at an earlier one.
 
+use std::collections::BTreeSet;
+
 use super::cluster::{Cluster, namespace, token};
 use super::examples::PLAIN;
 use super::model::Model;
-use super::steps::{Action, Id, Purpose, SPACES, Space, Step};
+use super::steps::{Action, IDS, Id, Purpose, SPACES, Space, Step};
 use super::{assert_all, checks, decision, seeds};
-use crate::{Decision, Derivation, FEATURE_LEVEL};
+use crate::{Decision, Event, FEATURE_LEVEL, Token};
 
 /// The last feature level that copied opt-outs along links.
 const COPYING_LEVEL: u32 = 19;
@@ -74,16 +76,36 @@ fn raise_from_level_18_to_19_changes_no_decision() {
     });
 }
 
-/// Returns whether level 19 loses links that the model has after a step.
-fn loses_links(step: &Step) -> bool {
-    step.request().is_some_and(|(_, ids, _)| ids.len() > 1 && ids.contains(&Id::Loyalty))
+/// Returns the namespace that has issued a token, and its identifier.
+fn identify(wanted: Token) -> (Space, Id) {
+    let mut all = SPACES.into_iter().flat_map(|space| IDS.map(|id| (space, id)));
+    all.find(|(space, id)| token(*space, *id).token == wanted).unwrap()
 }
 
-/// Plays the steps that mean the same at level 19 and in the model, and then raises the level.
+/// Returns the stored links of level 19, whose rings and unlinks follow other rules.
+fn stored_links(cluster: &Cluster) -> impl Iterator<Item = [(Space, Id); 2]> {
+    SPACES.into_iter().flat_map(|space| IDS.map(|id| (space, id))).flat_map(|(space, id)| {
+        let others = cluster.harness.state.earlier_links(&namespace(space), token(space, id).token);
+        others.into_iter().map(move |other| [(space, id), identify(other)])
+    })
+}
+
+/// Returns the namespace and the identifier of each token in the events that match a predicate.
+fn written(events: &[Event], matches: impl Fn(&Event) -> bool) -> BTreeSet<(Space, Id)> {
+    let in_space = |space| {
+        let own = events.iter().filter(move |one| one.namespace == Some(namespace(space)));
+        let tokens = own.filter(|one| matches(one)).flat_map(Event::subjects);
+        tokens.map(move |one| (space, identify(one.token).1))
+    };
+    SPACES.into_iter().flat_map(in_space).collect()
+}
+
+/// Plays the steps that make the same statements at level 19 and in the model, and then raises the
+/// level.
 fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), String> {
     let mut model = Model::new();
     let mut detached = Vec::new();
-    for step in history.iter().filter(|step| !loses_links(step)) {
+    for step in history {
         // At level 19, a child's kept opt-outs become copies when it rejoins the family.
         match step {
             Step::Detach(space) => detached.push(*space),
@@ -92,36 +114,25 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
         }
         let (mut next_cluster, mut next_model) = (cluster.clone(), model.clone());
         let has_same_outcome = next_cluster.apply(step) == next_model.apply(step);
+        next_model.adopt_links(stored_links(&next_cluster));
         // Level 19 keeps less, such as nothing that a shared number still passes on.
         let events = &next_cluster.harness.events[cluster.harness.events.len()..];
-        let was_written = |(space, id, derivation): &(Space, Id, Derivation)| {
-            let tokens = [*space, Space::Company].map(|issuer| token(issuer, *id).token);
-            events.iter().any(|event| {
-                event.derivation == Some(*derivation)
-                    && event.namespace == Some(namespace(*space))
-                    && event.subjects().any(|one| tokens.contains(&one.token))
-            })
+        let was_kept = |(space, id, derivation)| {
+            written(events, |one| one.derivation == Some(derivation)).contains(&(space, id))
         };
-        // At level 19, a parent's unlink leaves the devices that a child has attached.
-        let leaves_device =
-            matches!(step.request(), Some((Space::Company, _, Action::Unlink { .. })))
-                && next_model.devices_in_children() < model.devices_in_children();
-        let has_same_outcome = has_same_outcome
-            && !leaves_device
+        if has_same_outcome
             && next_model.shared_marks() == 0
-            && next_model.newly_kept(&model).iter().all(was_written);
-        next_model.join_rings(false);
-        // Links from before the raise make no crowd.
-        let mut raised = next_model.clone();
-        raised.join_rings(true);
-        if has_same_outcome && SPACES.iter().all(|space| raised.crowds(*space) == 0) {
+            && next_model.newly_kept(&model).into_iter().all(was_kept)
+            && next_model.newly_erased() == written(events, Event::is_erasure)
+            // Links from before the raise make no crowd.
+            && SPACES.iter().all(|space| next_model.crowds(*space) == 0)
+        {
             (cluster, model) = (next_cluster, next_model);
         }
     }
     let mut denied = checks(history);
     denied.retain(|check| decision(cluster.reason(check)) == Decision::Deny);
     cluster.raise_level(FEATURE_LEVEL);
-    model.join_rings(true);
     model.guess_authors();
     for check in denied {
         let expected = model.reason(&check);

@@ -20,6 +20,24 @@ impl State {
         self.converted_shards > 0
     }
 
+    /// Returns the other ends of the rings and attachments that a namespace has for a token.
+    #[cfg(test)]
+    pub fn earlier_links(
+        &self,
+        namespace: &crate::Namespace,
+        token: crate::Token,
+    ) -> Vec<crate::Token> {
+        let (records, id) = (&self.records, self.namespaces.id(namespace).ok());
+        let is_own = |key: &Key| Some(self.namespaces.owner(key.namespace())) == id;
+        let keys = records.linked_in(token).map(|partition| Key::new(partition, token));
+        let rings = keys.filter(is_own).filter_map(|key| records.linked(key));
+        let members = rings.flat_map(|one| records.person(one)).map(|one| one.key.token());
+        let attached = records.attachments(token).filter(|(key, _)| is_own(key));
+        let attached =
+            attached.flat_map(|(key, ends)| ends.iter().map(move |end| end.subject(key).token));
+        members.chain(attached).filter(|other| *other != token).collect()
+    }
+
     /// Returns the copies in a graph that no statement supports. Unlike [`Self::orphans`], this
     /// does not count a copy from before feature level 17 as a statement.
     fn unsupported_copies(&self, graph: &Graph) -> Derived {

@@ -1,48 +1,29 @@
 //! "Migration": the conversion of a history from before feature level 20.
 
+use std::collections::BTreeSet;
+
 use super::super::steps::{Id, Space, Type};
 use super::links::Link;
-use super::{Kind, Model, Statement};
+use super::{Kind, Model, Statement, Token};
 use crate::{Derivation, Mark};
 
 impl Model {
-    /// Links all members of each ring, which does not record its requests. `of_lists` also joins
-    /// the rings of lists, so set it only after the last undo.
-    pub fn join_rings(&mut self, of_lists: bool) {
-        let is_in_ring = |link: &Link| {
-            link.ends.iter().all(|end| end.id.kind() != Type::Device)
-                && (of_lists || link.imports.is_none())
-        };
-        let list = |link: &Link| link.imports.map(|imports| imports.list);
-        let mut next = 0;
-        while let Some(link) = self.links.get(next).cloned() {
-            next += 1;
-            for index in 0..next {
-                let other = &self.links[index];
-                let mut ends = [link.ends, other.ends].concat();
-                ends.retain(|end| !(link.ends.contains(end) && other.ends.contains(end)));
-                ends.sort_unstable();
-                if let Ok(ends) = <[_; 2]>::try_from(ends)
-                    && is_in_ring(&link)
-                    && is_in_ring(other)
-                    && list(&link) == list(other)
-                    && self.links.iter().all(|old| (old.ends, list(old)) != (ends, list(&link)))
-                {
-                    self.links.push(Link { ends, ..link });
-                }
-            }
-        }
+    /// Replaces the links with those that level 19 has stored. Rule 5 does not apply before the raise.
+    pub fn adopt_links(&mut self, links: impl Iterator<Item = [(Space, Id); 2]>) {
+        let ends = links.map(|ends| ends.map(|(space, id)| Token { space, id }));
+        self.links = ends.map(|ends| Link { ends, imports: None }).collect();
+        self.statements.retain(|one| one.kind != Kind::AccountOptIn);
+    }
+
+    /// Returns the namespace and identifier of each erasure in the last step.
+    pub fn newly_erased(&self) -> BTreeSet<(Space, Id)> {
+        let erased = self.statements.iter().filter(|one| one.kind.erases() && one.at == self.now);
+        erased.map(|one| (one.space, one.holder.id)).collect()
     }
 
     /// Returns the number of identifiers that are marked as shared, which level 19 also unlinks.
     pub fn shared_marks(&self) -> usize {
         self.marks.values().filter(|mark| **mark == Mark::Shared).count()
-    }
-
-    /// Returns the number of the children's links to devices.
-    pub fn devices_in_children(&self) -> usize {
-        let links = self.links.iter().filter(|link| self.children.contains(&link.space()));
-        links.filter(|link| link.ends.iter().any(|end| end.id.kind() == Type::Device)).count()
     }
 
     /// Returns the namespace, identifier and kind of each opt-out that the last step has kept.
