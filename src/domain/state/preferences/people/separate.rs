@@ -74,7 +74,9 @@ impl State {
                 && [true, false].iter().all(|side| sides.clone().any(|found| found == *side))
         };
         let common = web.joined_person().into_iter().filter(is_common);
-        common.flat_map(|id| web.tokens(self, id)).map(|one| one.without_parent()).collect()
+        // A mark on the parent's token would outlast a later mark of the address.
+        let own = common.flat_map(|one| web.spellings_of(one)).filter(|one| one.namespace == id);
+        own.map(|one| one.subject.without_parent()).collect()
     }
 }
 

@@ -312,3 +312,25 @@ fn split_in_the_parent_keeps_the_opt_in_of_an_account_for_its_number() {
         ByValue(Company, vec![Account, Phone], Unlink { keep_opt_outs: false, together: true }),
     ]);
 }
+
+#[test]
+fn account_speaks_for_the_address_that_a_relative_has_changed_last() {
+    assert_matches_model(&[
+        Attach(Shop),
+        ByValue(Shop, vec![Account, WorkEmail], Link),
+        ByValue(Brand, vec![Email, Account], Link),
+        ByValue(Shop, vec![WorkEmail, Account], Link),
+        ByValue(Company, vec![Account], OptIn(All, PLAIN)),
+    ]);
+}
+
+#[test]
+fn address_that_a_split_has_marked_can_be_marked_as_personal_again() {
+    assert_matches_model(&[
+        ByToken(Company, vec![Email], OptOut(Sms, None)),
+        ByValue(Brand, vec![Email, Account, OtherAccount], Link),
+        ByValue(Brand, vec![Account], OptOut(Mail, None)),
+        ByValue(Brand, vec![OtherAccount], Unlink { keep_opt_outs: false, together: true }),
+        ByValue(Brand, vec![Email], Mark(crate::Mark::Personal)),
+    ]);
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::cluster::{Cluster, namespace, token};
+use super::cluster::{Cluster, namespace, purpose_name, token};
 use super::examples::PLAIN;
 use super::model::Model;
 use super::steps::{Action, IDS, Id, Purpose, SPACES, Space, Step};
@@ -117,8 +117,11 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
         next_model.adopt_links(stored_links(&next_cluster));
         // Level 19 keeps less, such as nothing that a shared number still passes on.
         let events = &next_cluster.harness.events[cluster.harness.events.len()..];
-        let was_kept = |(space, id, derivation)| {
-            written(events, |one| one.derivation == Some(derivation)).contains(&(space, id))
+        let was_kept = |(space, id, derivation, purpose)| {
+            let is_same = |one: &Event| {
+                one.derivation == Some(derivation) && one.purposes.contains(&purpose_name(purpose))
+            };
+            written(events, is_same).contains(&(space, id))
         };
         if has_same_outcome
             && next_model.shared_marks() == 0

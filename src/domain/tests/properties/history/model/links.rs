@@ -82,11 +82,27 @@ impl Model {
                 // A row also supports the link that an earlier one has made between any two.
                 let is_listed =
                     imports.is_some() && self.links.iter().any(|old| old.is_same(&link));
-                if !names_person || is_personal(&one) || is_personal(&other) || is_listed {
+                let is_linked =
+                    !names_person || is_personal(&one) || is_personal(&other) || is_listed;
+                if is_linked && !self.is_still_latest(&link, tokens) {
                     self.add_link(link);
                 }
             }
         }
+    }
+
+    /// Rule 5: returns whether a request repeats an account's link, and the namespace has no newer
+    /// one of its type, except to identifiers that the request names earlier.
+    fn is_still_latest(&self, link: &Link, request: &[Token]) -> bool {
+        let mut ends = link.ends;
+        ends.sort_by_key(|end| end.id.kind() != Type::Account);
+        let [account, other] = ends;
+        let earlier: Vec<_> = request.iter().take_while(|one| **one != other).collect();
+        let is_rival = |end: &Token| end.id.kind() == other.id.kind() && !earlier.contains(&end);
+        let mut requested = self.links.iter().filter(|old| old.imports.is_none());
+        link.imports.is_none()
+            && requested.any(|old| old.ends == link.ends)
+            && !requested.any(|new| new.ends.contains(&account) && new.ends.iter().any(is_rival))
     }
 
     fn add_link(&mut self, mut link: Link) {
@@ -179,7 +195,9 @@ impl Model {
     pub(super) fn set_mark(&mut self, request: Request, mark: Mark) -> Outcome {
         let token = request.tokens()[0];
         let view = self.view(request.space, &[]);
-        let is_doubted = view.is_crowd(view.resolve(token)) || self.reused.contains(&token);
+        let own = view.resolve(token);
+        let is_doubted =
+            view.is_crowd(own) && !view.is_marked_shared(own) || self.reused.contains(&token);
         let ends_doubt = mark == Mark::Personal && is_doubted;
         if mark == self.marks.get(&token).copied().unwrap_or(Mark::Personal) && !ends_doubt {
             return Err("LINK_INVALID");

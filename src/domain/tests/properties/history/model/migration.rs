@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::super::steps::{Id, Space, Type};
+use super::super::steps::{Id, Purpose, Space, Type};
 use super::links::Link;
 use super::{Kind, Model, Statement, Token};
 use crate::{Derivation, Mark};
@@ -26,14 +26,14 @@ impl Model {
         self.marks.values().filter(|mark| **mark == Mark::Shared).count()
     }
 
-    /// Returns the namespace, identifier and kind of each opt-out that the last step has kept.
-    pub fn newly_kept(&self, before: &Self) -> Vec<(Space, Id, Derivation)> {
+    /// Returns each opt-out that the last step has kept.
+    pub fn newly_kept(&self, before: &Self) -> Vec<(Space, Id, Derivation, Purpose)> {
         let key = |one: &Statement| (one.space, one.holder, one.kind, one.purpose, one.at);
         let is_new = |one: &&Statement| before.statements.iter().all(|old| key(old) != key(one));
         let kept = self.statements.iter().filter(|one| one.kind.is_kept()).filter(is_new);
         let derivation =
             |kind| if kind == Kind::Kept { Derivation::Kept } else { Derivation::KeptPart };
-        kept.map(|one| (one.space, one.holder.id, derivation(one.kind))).collect()
+        kept.map(|one| (one.space, one.holder.id, derivation(one.kind), one.purpose)).collect()
     }
 
     /// An opt-out on a number is anonymous, unless another identifier has the same event. An opt-in
