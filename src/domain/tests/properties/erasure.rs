@@ -356,3 +356,23 @@ fn revoked_consent_does_not_stop_an_opt_out_from_propagating_in_child() {
         assert_eq!(reason, Reason::OptedOut, "{steps:?}");
     }
 }
+
+#[test]
+fn snapshot_opens_after_erasure_of_repeated_opt_out() {
+    let opt_out = |namespace, people: &[u8]| {
+        let target = Target { namespace, people: people.to_vec(), by_value: false };
+        Action::Step(Step::OptOut(target, "*", None))
+    };
+    let mut company = Company::at_level(FEATURE_LEVEL);
+    for action in [
+        opt_out("b1", &[0, 2]),
+        opt_out("co", &[0]),
+        Action::Step(Step::Parent("b1", "-")),
+        opt_out("b1", &[2]),
+        Action::Erase { name: "b1", person: 0, linked: true, related: false },
+    ] {
+        play(&mut company, &action, &mut Tokens::new());
+        let state = &company.driven.state;
+        assert_eq!(restored(state).hash(), state.hash());
+    }
+}

@@ -185,6 +185,9 @@ impl Packed {
         let mut repeat = [0; REPEAT_BYTES];
         repeat[..PREFIX_BYTES].copy_from_slice(&self.row(key)[..PREFIX_BYTES]);
         repeat[PREFIX_BYTES..].copy_from_slice(&self.extra().to_be_bytes());
+        // The prefix lacks this part of the selector, and the field leaves its first byte free.
+        repeat[PREFIX_BYTES] =
+            u8::from(matches!(self, Self::Statement(one) if one.selector().is_named));
         repeat
     }
 
@@ -192,11 +195,12 @@ impl Packed {
     pub fn from_repeat_row(repeat: &[u8; REPEAT_BYTES]) -> Option<(Key, Selector, Millis)> {
         let mut row = [0; ROW_BYTES];
         row[..PREFIX_BYTES].copy_from_slice(&repeat[..PREFIX_BYTES]);
-        row[ROW_BYTES - 8..].copy_from_slice(&repeat[PREFIX_BYTES..]);
+        row[ROW_BYTES - 7..].copy_from_slice(&repeat[PREFIX_BYTES + 1..]);
+        let is_named = bool::try_from(repeat[PREFIX_BYTES]).ok()?;
         let (key, Self::Statement(one)) = Self::from_row(&row)? else {
             return None;
         };
-        Some((key, one.selector(), one.stated_at()))
+        Some((key, Selector { is_named, ..one.selector() }, one.stated_at()))
     }
 }
 
