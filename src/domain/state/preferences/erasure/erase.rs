@@ -196,8 +196,10 @@ impl State {
         let own = [SubjectToken::new(IdentifierType::NONE, token)];
         let web = self.web(id, &own);
         // A request that names only such a number could still be the erased person's.
-        let shared =
-            web.people.linked(web.named[0]).filter(|other| web.people.users(*other).len() > 1);
+        let (people, erased) = (&web.people, web.named[0]);
+        let shared = people
+            .linked(erased)
+            .filter(|other| people[erased].is_personal() && people.users(*other).len() > 1);
         let shared: Vec<_> = shared.flat_map(|other| web.tokens(self, other)).collect();
         self.note_reused_numbers(id, &shared);
         self.untie(id, &own, false);

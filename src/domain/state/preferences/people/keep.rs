@@ -79,8 +79,10 @@ impl State {
                 earlier.retain(|one| {
                     (has_left || one.kind == ChoiceKind::OptOut) && !is_forgotten(one.at)
                 });
+                // Of those with one date, the one that reaches furthest and ends last is kept.
                 earlier.sort_by_key(|one| {
-                    Reverse((one.at, stays_anonymous(before, one), one.record.revision()))
+                    let is_exact = one.purpose() == purpose && !one.record.is_part();
+                    Reverse((one.at, stays_anonymous(before, one), is_exact, one.record.revision()))
                 });
                 for lost in earlier {
                     for part in self.wholly_denied(before, lost, purpose, &purposes) {

@@ -26,7 +26,7 @@ use self::cluster::{Cluster, Query};
 use self::coverage::{Coverage, StepEffect};
 use self::model::Model;
 use self::steps::{Action, Check, IDS, Id, Purpose, Region, SPACES, Step, history};
-use crate::{Decision, FEATURE_LEVEL, Reason};
+use crate::{Decision, FEATURE_LEVEL, Reason, fixtures::restored};
 
 /// After each step but the last, one in this many checks is compared with the model.
 const SAMPLING: usize = 6;
@@ -97,7 +97,7 @@ fn decision(reason: Reason) -> Decision {
     }
 }
 
-/// Fails at the first difference from the model.
+/// Fails at the first difference from the model, or if the final snapshot does not open.
 fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> Result<(), String> {
     let mut model = Model::new();
     let checks = checks(history);
@@ -122,7 +122,8 @@ fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> R
             }
         }
     }
-    Ok(())
+    let state = &cluster.harness.state;
+    (restored(state).hash() == state.hash()).then_some(()).ok_or("the snapshot differs".into())
 }
 
 /// Returns the seeds of the histories to run. See [`super::cases`].

@@ -334,3 +334,16 @@ fn address_that_a_split_has_marked_can_be_marked_as_personal_again() {
         ByValue(Brand, vec![Email], Mark(crate::Mark::Personal)),
     ]);
 }
+
+#[test]
+fn departure_keeps_the_more_lasting_of_two_opt_outs_with_one_date() {
+    assert_matches_model(&[
+        Attach(Shop),
+        ByValue(Shop, vec![Device, Account, Loyalty], Link),
+        ByValue(Brand, vec![Loyalty], OptOut(Marketing, None)),
+        ByToken(Company, vec![Account], OptIn(All, PLAIN)),
+        ByValue(Shop, vec![Loyalty], Erase { linked: false, related: true }),
+        Detach(Shop),
+        ByToken(Shop, vec![Device], OptIn(All, PLAIN)),
+    ]);
+}

@@ -7,7 +7,7 @@ use super::examples::PLAIN;
 use super::model::Model;
 use super::steps::{Action, IDS, Id, Purpose, SPACES, Space, Step};
 use super::{assert_all, checks, decision, seeds};
-use crate::{Decision, Event, FEATURE_LEVEL, Token};
+use crate::{Decision, Event, EventKind, FEATURE_LEVEL, Token};
 
 /// The last feature level that copied opt-outs along links.
 const COPYING_LEVEL: u32 = 19;
@@ -119,7 +119,8 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
         let events = &next_cluster.harness.events[cluster.harness.events.len()..];
         let was_kept = |(space, id, derivation, purpose)| {
             let is_same = |one: &Event| {
-                one.derivation == Some(derivation) && one.purposes.contains(&purpose_name(purpose))
+                (one.kind, one.derivation) == (EventKind::OptOut, Some(derivation))
+                    && one.purposes.contains(&purpose_name(purpose))
             };
             written(events, is_same).contains(&(space, id))
         };

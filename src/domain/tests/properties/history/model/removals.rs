@@ -111,7 +111,8 @@ impl Model {
         let resolved = self.resolve(holder);
         let view = self.view(space, &[]);
         let number = view.token(Id::Phone);
-        if view.neighbors(resolved).any(|other| other == number)
+        if view.is_personal(resolved)
+            && view.neighbors(resolved).any(|other| other == number)
             && view.users(number).len() > 1
             && !self.is_unshared(space, Id::Phone)
         {
@@ -167,7 +168,8 @@ fn lost_opt_outs<'a>(earlier: &'a View, current: &'a View, holder: Token) -> Vec
     let mut kept: Vec<Statement> = Vec::new();
     for purpose in NONESSENTIAL {
         let mut opt_outs = refusals(before(purpose), old);
-        opt_outs.sort_by_key(|one| Reverse((one.at, stays_anonymous(one))));
+        let is_exact = |one: &Statement| one.purpose == purpose && one.kind != Kind::KeptPart;
+        opt_outs.sort_by_key(|one| Reverse((one.at, stays_anonymous(one), is_exact(one))));
         for opt_out in opt_outs {
             let denied = |part| refusals(before(part), old).iter().any(|one| one.at == opt_out.at);
             let mut parts = NONESSENTIAL.into_iter().filter(|part| purpose.covers(*part));
