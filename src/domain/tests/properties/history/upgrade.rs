@@ -110,6 +110,13 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
         match step {
             Step::Detach(space) => detached.push(*space),
             Step::Attach(space) if detached.contains(space) => continue,
+            // Level 19 also takes a custom ID for the author of a number's opt-in.
+            Step::ByValue(_, ids, Action::OptIn(..) | Action::OptOutExcept(..))
+            | Step::ByToken(_, ids, Action::OptIn(..) | Action::OptOutExcept(..))
+                if ids.contains(&Id::Phone) && ids.contains(&Id::Loyalty) =>
+            {
+                continue;
+            }
             _ => {}
         }
         let (mut next_cluster, mut next_model) = (cluster.clone(), model.clone());

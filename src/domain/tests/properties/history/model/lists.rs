@@ -100,11 +100,11 @@ impl Model {
             imports.range = Some((self.imports.len(), self.imports.len()));
             self.imports.push(Import { list: imports.list, is_undone: false });
         }
-        self.share(request);
         let at = ago.map_or(self.now, |ago| ago.before(self.now));
+        let statements = self.statements_of(request, Kind::Entry(list), purpose, at);
+        self.share(request);
         let is_dated = ago.is_some() && !matches!(action, Action::AppendIfNew(..));
         let opted_in_at = ago.is_none().then(|| self.last_opt_in(request, purpose));
-        let statements = self.statements_of(request, Kind::Entry(list), purpose, at);
         // An identifier that keeps an earlier date does not tell whose opt-out the others' is.
         let keeps_date = |one: &&Statement| {
             let entry = self.find_entry(one, list).map(|index| &self.entries[index]);
