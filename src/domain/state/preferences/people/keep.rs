@@ -9,7 +9,7 @@ use super::search::Depth;
 use super::web::{Starts, Web};
 use crate::decision::{Author, Check, Choice, ChoiceKind, Id, Origin};
 use crate::registry::PurposeId;
-use crate::state::{Key, State, apply::Apply, registry::NamespaceId};
+use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{Derivation, IdentifierType, Millis, Rejection, SubjectToken, Token};
 
 /// Returns the opt-outs and erasures that deny a purpose itself.
@@ -91,7 +91,7 @@ impl State {
                             self.registry.covers(one.topic.purpose, part)
                                 && (one.time() == lost.at || Standing::of(one).outlasts(&new))
                         });
-                        if !is_kept && !after.still_has(&now, token.token, lost, &new) {
+                        if !is_kept && !after.still_has(&now, lost, &new) {
                             kept.push(new);
                         }
                     }
@@ -106,16 +106,16 @@ impl State {
 
     /// Returns whether the web's token is still denied by `lost`, or has a newer opt-out that makes
     /// its replacement needless.
-    fn still_has(&self, web: &Web, token: Token, lost: &Choice, new: &Source) -> bool {
+    fn still_has(&self, web: &Web, lost: &Choice, new: &Source) -> bool {
         let check = web.check(self, &web.named, self.log_time);
         opt_outs(check, new.topic.purpose).into_iter().any(|one| {
             if one.kind == ChoiceKind::Erasure {
                 return one.at == lost.at;
             }
+            let is_own = self.namespaces.list_info(one.key.namespace()).is_none()
+                && web.find(one.key.token()) == web.named.first().copied();
             // The parent's opt-in revokes only the parent's opt-outs.
             if one.origin == Origin::Parent {
-                let is_own = self.namespaces.list_info(one.key.namespace()).is_none()
-                    && web.find(one.key.token()) == web.named.first().copied();
                 return lost.origin == Origin::Parent
                     && (one.at == lost.at || is_own && one.at > lost.at);
             }
@@ -125,7 +125,7 @@ impl State {
                 is_part: one.record.is_part(),
                 is_anonymous: one.author == Author::Anonymous,
             };
-            one.at == lost.at || one.key == Key::new(web.namespace, token) && standing.outlasts(new)
+            one.at == lost.at || is_own && one.origin == Origin::Here && standing.outlasts(new)
         })
     }
 

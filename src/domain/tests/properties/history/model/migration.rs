@@ -8,7 +8,7 @@ use super::{Kind, Model, Statement, Token};
 use crate::{Derivation, Mark};
 
 impl Model {
-    /// Replaces the links with those that level 19 has stored. Rule 5 does not apply before the raise.
+    /// Replaces the links with those that level 19 has stored. It lacks rule 5.
     pub fn adopt_links(&mut self, links: impl Iterator<Item = [(Space, Id); 2]>) {
         let ends = links.map(|ends| ends.map(|(space, id)| Token { space, id }));
         self.links = ends.map(|ends| Link { ends, imports: None }).collect();
