@@ -160,7 +160,8 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
         .iter()
         .flat_map(|(name, tokens)| tokens.iter().map(|one| (name.clone(), one.token)))
         .collect();
-    let before = verdicts(&driven.state, driven.now);
+    let earlier_state = driven.state.clone();
+    let before = verdicts(&earlier_state, driven.now);
     let (start, linked) = (driven.events.len(), command.linked);
     driven.send(Body::ErasePerson(command)).unwrap();
     let state = &driven.state;
@@ -170,14 +171,19 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
         .map(|event| (event.namespace.clone().unwrap(), event.tokens[0].subject.token))
         .collect();
     // An erased identifier's opt-in in one namespace no longer revokes the opt-outs of another.
-    let is_denied_by_relative = |text| {
+    let is_denied_by_relative = |(text, person, ..): Check| {
         let own = Some(namespace(text));
         let (earlier, new) = driven.events.split_at(start);
         let is_kept =
             |one: &Event| matches!(one.derivation, Some(Derivation::Kept | Derivation::KeptPart));
         let mut others = earlier.iter().filter(|one| one.namespace != own);
         let has_opt_out = others.any(|one| one.kind == EventKind::OptOut);
-        let is_erased = |one: &SubjectToken| tokens.contains(&(namespace(text), one.token));
+        let checked = [token_in(&earlier_state, &namespace(text), person)];
+        let linked = earlier_state.identifiers(&namespace(text), &checked).unwrap().concat();
+        let is_erased = |one: &SubjectToken| {
+            tokens.contains(&(namespace(text), one.token))
+                && linked.iter().any(|own| own.token == one.token)
+        };
         let mut opt_ins =
             earlier.iter().filter(|one| one.namespace == own && one.opted_in_at().is_some());
         opt_ins.any(|opt_in| {
@@ -188,7 +194,7 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
     for (check, verdict) in verdicts(state, driven.now) {
         if names_any(state, check, &tokens) || names_any(state, check, &denied) {
             assert_eq!(verdict.reason, Reason::OptedOut, "an erased person is allowed: {check:?}");
-        } else if verdict.reason != Reason::OptedOut || !is_denied_by_relative(check.0) {
+        } else if verdict.reason != Reason::OptedOut || !is_denied_by_relative(check) {
             assert_eq!(verdict.reason, before[&check].reason, "{check:?}");
         }
     }

@@ -83,16 +83,22 @@ fn restore_matches(history: &[Step], state_after: usize, level: u32) -> Result<(
     Ok(())
 }
 
-/// Returns whether any step in `later` could make the given check return DENY. A step can do so by
-/// changing the check's purpose, or by changing the preferences of the check's subject or of anyone
-/// linked to that subject.
-fn is_restricted(history: &[Step], later: &[Step], (namespace, person, purpose, _): Check) -> bool {
+/// Returns a subject and all that the history has named together with it.
+fn named_with(history: &[Step], person: u8) -> BTreeSet<u8> {
     let mut linked = BTreeSet::from([person]);
     for target in history.iter().chain(history).filter_map(Step::target) {
         if target.people.iter().any(|person| linked.contains(person)) {
             linked.extend(&target.people);
         }
     }
+    linked
+}
+
+/// Returns whether any step in `later` could make the given check return DENY. A step can do so by
+/// changing the check's purpose, or by changing the preferences of the check's subject or of anyone
+/// linked to that subject.
+fn is_restricted(history: &[Step], later: &[Step], (namespace, person, purpose, _): Check) -> bool {
+    let linked = named_with(history, person);
     let has_relations =
         history.iter().any(|step| matches!(step, Step::Put { also_denied_by: Some(_), .. }));
     later.iter().any(|step| match step {
@@ -142,13 +148,13 @@ proptest! {
         let (then, then_aged) = (verdicts(&then.state, then.now), verdicts(&then.state, now));
         let latest = verdicts(&company.driven.state, now);
         // A restore keeps the shared tokens, through which an earlier opt-in can end a denial.
-        let shared = newly_shared(&company.driven.events, until);
-        let shares_opt_in = earlier.iter().any(|step| {
-            matches!(step, Step::OptIn { target, .. }
-                if target.people.iter().any(|person| shared.contains(person)))
-        });
+        let mut shared = newly_shared(&company.driven.events, until);
+        shared.retain(|person| earlier.iter().any(|step| {
+            matches!(step, Step::OptIn { target, .. } if target.people.contains(person))
+        }));
+        let may_end: Vec<_> = shared.iter().flat_map(|one| named_with(&history, *one)).collect();
         for (check, verdict) in &restored {
-            if denied(&then, check) && !shares_opt_in || denied(&latest, check) {
+            if denied(&then, check) && !may_end.contains(&check.1) || denied(&latest, check) {
                 prop_assert_eq!(verdict.decision, Decision::Deny, "{:?}", check);
             } else if then.contains_key(check)
                 && !denied(&then, check)

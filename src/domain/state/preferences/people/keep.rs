@@ -50,13 +50,13 @@ impl Standing {
 
 impl State {
     /// Returns the opt-outs that an identifier of this state's `web` loses in the state `after`.
-    /// Skips the tokens that a complete web has already `seen`.
+    /// `seen` has the tokens of earlier calls, and whether their webs were truncated.
     fn lost_opt_outs(
         &self,
         after: &Self,
         web: &Web,
         id: Id,
-        seen: &mut BTreeSet<Token>,
+        seen: &mut BTreeSet<(Token, bool)>,
     ) -> Derived {
         let (namespace, mut changes) = (web.namespace, Derived::default());
         let before = web.check(self, from_ref(&id), after.log_time);
@@ -69,7 +69,10 @@ impl State {
         let is_forgotten = |at| {
             is_erased && tokens.iter().any(|one| after.is_forgotten_since(namespace, one.token, at))
         };
-        for token in tokens.iter().filter(|one| web.is_truncated || seen.insert(one.token)) {
+        let is_new = |one: &&SubjectToken| {
+            !seen.contains(&(one.token, false)) && seen.insert((one.token, web.is_truncated))
+        };
+        for token in tokens.iter().filter(is_new) {
             let token = after.extended(namespace, token.without_parent());
             let now =
                 after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);

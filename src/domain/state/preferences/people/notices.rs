@@ -9,10 +9,10 @@ use std::slice::from_ref;
 
 use super::derived::{Derived, Source};
 use super::search::Depth;
-use super::web::{Edge, Notice, Spelling, Starts, Web};
-use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Kind, Origin, People};
+use super::web::{Edge, Notice, Starts, Web};
+use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Origin, People};
 use crate::registry::PurposeId;
-use crate::state::preferences::store::record::{PointerKind, StatementKind};
+use crate::state::preferences::store::record::StatementKind;
 use crate::state::preferences::{Key, Statement};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
@@ -247,14 +247,9 @@ impl<'a> View<'a> {
             own.any(|one| one.purpose() == spoken.purpose() && one.at >= spoken.at)
         };
         let spoken = covering.filter(|one| one.is_from_account() && !is_replaced(one));
-        // A check of a number also finds the opt-outs of its last digits, even if they are unknown.
-        let lacks_digits = |one: &Spelling| {
-            self.state.pointer(one.namespace, one.subject.token, PointerKind::SuffixToken).is_none()
-        };
         let has_effect = || {
             let mut others = web.people[id].choices.iter().filter(|one| !one.is_from_account());
             actual.is_address(id, purpose)
-                || web.people[id].kind == Kind::Phone && web.spellings_of(id).all(lacks_digits)
                 || others.any(|one| actual.registry.covers(one.purpose(), purpose))
         };
         if let Some(spoken) = spoken.max_by_key(|one| one.at)

@@ -238,8 +238,9 @@ impl State {
     /// them. With `together`, they stay linked to each other and to their devices.
     pub fn untie(&mut self, id: NamespaceId, tokens: &[SubjectToken], together: bool) {
         // Only the search of a write finds the other ends of a new placeholder's links.
-        let depth =
-            if self.mark(id, tokens) == Mark::Placeholder { Depth::Write } else { Depth::Check };
+        let is_placeholder = |one| self.mark(id, one) == Mark::Placeholder;
+        let has_placeholder = SubjectToken::identifiers(tokens).any(is_placeholder);
+        let depth = if has_placeholder { Depth::Write } else { Depth::Check };
         let web = self.web_around(id, &vec![(id, tokens.to_vec())], depth);
         let is_named = |one: Id| web.named.contains(&one);
         for spelling in &web.spellings {

@@ -105,17 +105,6 @@ fn gate_does_not_extend_a_consent_to_an_erased_identifier() {
     assert_eq!(replicas_agree(Cluster::at_level(FEATURE_LEVEL), &history), Ok(()));
 }
 
-#[test]
-fn account_speaks_for_a_number_whose_digits_are_unknown() {
-    let history = [
-        (vec![Id::Phone, Id::Account], Action::Link),
-        (vec![Id::Digits], Action::OptOut(steps::Purpose::Marketing, None)),
-        (vec![Id::Account], Action::OptIn(steps::Purpose::Marketing, PLAIN)),
-    ];
-    let history = history.map(|(ids, action)| Step::ByValue(Space::Shop, ids, action));
-    assert_eq!(replicas_agree(Cluster::at_level(15), &history), Ok(()));
-}
-
 /// The purposes that the watcher tracks. Both are allowed by default.
 const WATCHED: [steps::Purpose; 2] = [steps::Purpose::Marketing, steps::Purpose::Mail];
 
