@@ -225,7 +225,7 @@ impl<'a> Question<'a> {
         let Self { check, purpose, source } = self;
         let is_specific = check.registry.covers(denial.purpose(), opt_in.purpose())
             || denial.record.is_part()
-            || check.has_expired(denial);
+            || check.has_expired(denial) && check.has_current_texts(denial, source);
         // An opt-out that counts through `also_denied_by` is one of the purpose that lists it.
         let lists_source = || check.registry.also_denied_by(opt_in.purpose()).contains(&source);
         can_answer(opt_in, denial)

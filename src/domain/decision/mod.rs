@@ -262,12 +262,17 @@ impl<'a> Check<'a> {
 
     /// Returns whether an opt-in covers a purpose, is unexpired and has the current consent texts.
     pub fn is_valid(self, opt_in: &Choice, purpose: PurposeId) -> bool {
+        !self.has_expired(opt_in) && self.has_current_texts(opt_in, purpose)
+    }
+
+    /// Returns whether an opt-in covers a purpose, and has the current consent texts.
+    fn has_current_texts(self, opt_in: &Choice, purpose: PurposeId) -> bool {
         for step in self.registry.path(purpose) {
             if self.registry.outdates(step, opt_in.record.revision()) {
                 return false;
             }
             if step == opt_in.purpose() {
-                return !self.has_expired(opt_in);
+                return true;
             }
         }
         false

@@ -42,7 +42,8 @@ fn normalize_full(trimmed: &str) -> Result<String, Rejection> {
     // Do not treat `#`, `/`, `|` or `~` as separators, because they are valid in an address (RFC
     // 5322, section 3.2.3).
     let is_separator = |c: char| ":\\\"()".contains(c);
-    let is_unexpected = |c: char| c.is_ascii_punctuation() && !".-_".contains(c);
+    let is_unexpected =
+        |c: char| c.is_ascii_punctuation() && !".-_".contains(c) || APOSTROPHES.contains(&c);
     if !text.contains(is_separator) || text.starts_with("mailto:") {
         let address = parse_address(&text)?;
         let domain = address.split_once('@').map(|(_, domain)| domain);

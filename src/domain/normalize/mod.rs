@@ -191,6 +191,13 @@ mod tests {
     }
 
     #[test]
+    fn domain_with_any_kind_of_apostrophe_is_rejected() {
+        for address in ["ada@o'brien.example", "ada@o\u{b4}brien.example"] {
+            assert_eq!(try_normalize("email", address), None, "{address}");
+        }
+    }
+
+    #[test]
     fn value_over_limit_after_nfc_is_rejected() {
         // NFC decomposes this 3-byte character into 6 bytes.
         let many = |count| "\u{958}".repeat(count);

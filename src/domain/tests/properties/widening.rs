@@ -138,3 +138,16 @@ fn opt_in_counts_for_the_person_once_a_child_shares_its_identifier() {
     ];
     play(&history, FEATURE_LEVEL).unwrap();
 }
+
+#[test]
+fn expiry_does_not_end_the_denial_of_an_outdated_consent() {
+    let email = "marketing.email";
+    let history = [
+        opt_in(email, 1),
+        put(email, "v1", None),
+        put(email, "v2", None),
+        opt_in("marketing", 0),
+        Step::Wait(fixtures::DAY),
+    ];
+    play(&history, FEATURE_LEVEL).unwrap();
+}

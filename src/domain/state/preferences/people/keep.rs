@@ -207,6 +207,22 @@ impl Apply<'_> {
         Ok(())
     }
 
+    /// Like [`Self::keep`], for one group. Adds the identifiers that keep something to `starts`,
+    /// because their new statements can affect a relative in which no link leads to them.
+    pub fn keep_and_extend(
+        &mut self,
+        before: &State,
+        starts: &mut Starts,
+    ) -> Result<(), Rejection> {
+        let first = self.events.len();
+        self.keep(before, from_ref(starts))?;
+        for (event, _) in &self.events[first..] {
+            let id = self.state.namespaces.partition_of(event)?;
+            starts.push((id, event.subjects().map(SubjectToken::without_parent).collect()));
+        }
+        Ok(())
+    }
+
     /// Keeps the opt-outs that have reached anyone through a child that has just left its family.
     pub fn keep_after_departure(
         &mut self,

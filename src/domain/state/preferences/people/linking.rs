@@ -109,7 +109,7 @@ impl Apply<'_> {
             self.record_pointers(*id, tokens)?;
         }
         if let Some(before) = before {
-            self.keep(&before, std::slice::from_ref(&starts))?;
+            self.keep_and_extend(&before, &mut starts)?;
             starts = before.with_neighbors(starts);
         }
         let event = self.events.get(first).map_or(self.command.event_id, |(event, _)| event.id);

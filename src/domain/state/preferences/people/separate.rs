@@ -100,7 +100,7 @@ impl Apply<'_> {
             let rings = Graph::unshared(state, *home, &[], &named.collect::<Vec<_>>()).rings;
             rows.extend(rings.iter().filter_map(|ring| state.link_rows(&ring.identifiers)));
         }
-        let starts = state.with_neighbors(starts);
+        let mut starts = state.with_neighbors(starts);
         let first = self.events.len();
         let removed = remove(self)?;
         for rows in &mut rows {
@@ -108,7 +108,7 @@ impl Apply<'_> {
             self.regroup(rows, removed_by)?;
         }
         if let Some(before) = before {
-            self.keep(&before, std::slice::from_ref(&starts))?;
+            self.keep_and_extend(&before, &mut starts)?;
         }
         self.update_decisions(first);
         let event = removed_by.unwrap_or(self.command.event_id);

@@ -212,6 +212,22 @@ fn watcher_agrees(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
 }
 
 #[test]
+fn watcher_learns_what_the_parent_keeps_beyond_a_shared_address() {
+    use Id::{Account, Email, OtherAccount, WorkEmail};
+    let keep = Action::Unlink { keep_opt_outs: true, together: false };
+    let history = [
+        (vec![Email, Account], Action::Link),
+        (vec![Email, OtherAccount], Action::Link),
+        (vec![Email], Action::Mark(Mark::Shared)),
+        (vec![Account, Id::ExtraAccount(0), WorkEmail], Action::Link),
+        (vec![WorkEmail], Action::OptOut(steps::Purpose::Sms, None)),
+        (vec![WorkEmail], keep),
+    ];
+    let history = history.map(|(ids, action)| Step::ByValue(Space::Brand, ids, action));
+    assert_eq!(watcher_agrees(Cluster::at_level(FEATURE_LEVEL), &history), Ok(()));
+}
+
+#[test]
 fn replaying_watcher_matches_node() {
     let start = Cluster::at_level(FEATURE_LEVEL);
     assert_all(seeds(1280), |history| watcher_agrees(start.clone(), history));
