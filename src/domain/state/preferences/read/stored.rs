@@ -6,7 +6,7 @@ use std::slice::from_ref;
 use super::decide::Evaluation;
 use crate::decision::{Check, Choice, ChoiceKind, Denial, Finding, Id, Kind, Origin};
 use crate::registry::PurposeId;
-use crate::state::preferences::people::web::Notice;
+use crate::state::preferences::people::web::{Notice, Spelling, Trust};
 use crate::state::preferences::{Depth, Search, Statement, Web};
 use crate::{Decision, DecisionQuery, Millis, Reason, State, SubjectToken, Verdict};
 
@@ -24,7 +24,17 @@ impl Web {
         let people = &self.people;
         let is_lifted =
             |one: &Notice| one.record.is_lifted() && matters(check, &one.record, purpose);
-        if self.is_truncated || self.notices.iter().any(is_lifted) {
+        // Digits that are denied get no notice of a newer opt-out, which an opt-in may not revoke.
+        let may_hide_newer = |one: &Spelling| {
+            let choices = &people[one.identifier].choices;
+            one.trust == Trust::Ambiguous
+                && choices.iter().any(|own| own.key.token() == one.subject.token)
+                && choices.iter().any(|own| own.kind == ChoiceKind::OptIn)
+        };
+        if self.is_truncated
+            || self.notices.iter().any(is_lifted)
+            || self.spellings.iter().any(may_hide_newer)
+        {
             return false;
         }
         if self.named.len() == 1 {

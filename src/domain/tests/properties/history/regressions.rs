@@ -347,3 +347,12 @@ fn departure_keeps_the_more_lasting_of_two_opt_outs_with_one_date() {
         ByToken(Shop, vec![Device], OptIn(All, PLAIN)),
     ]);
 }
+
+#[test]
+fn opt_in_of_a_number_does_not_hide_a_newer_opt_out_of_its_digits_in_a_relative() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Digits], OptOut(All, None)),
+        ByValue(Company, vec![Phone], OptIn(All, PLAIN)),
+        ByValue(Brand, vec![Digits], OptOut(Marketing, None)),
+    ]);
+}
