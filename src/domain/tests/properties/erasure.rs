@@ -382,3 +382,34 @@ fn snapshot_opens_after_erasure_of_repeated_opt_out() {
         assert_eq!(restored(state).hash(), state.hash());
     }
 }
+
+#[test]
+fn erasure_keeps_the_purpose_that_was_opted_out_instead_of_a_related_one() {
+    let target =
+        |people: &[u8]| Target { namespace: "b2", people: people.to_vec(), by_value: false };
+    let email = "marketing.email";
+    let mut company = Company::at_level(FEATURE_LEVEL);
+    for step in [
+        Step::Link(target(&[1, 2])),
+        Step::OptOut(target(&[0, 2]), email, None),
+        Step::Put {
+            purpose: "marketing",
+            default_deny: false,
+            regions: Vec::new(),
+            consent_text: "",
+            also_denied_by: Some(email),
+        },
+        Step::OptIn {
+            target: target(&[2]),
+            purpose: email,
+            region: None,
+            valid_for_days: 0,
+            backdated_ms: None,
+            unconfirmed: false,
+        },
+    ] {
+        company.play(&step);
+    }
+    let command = erase_command(&mut company.driven, "b2", 0, false, false);
+    erase(&mut company.driven, command);
+}

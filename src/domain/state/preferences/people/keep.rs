@@ -79,6 +79,8 @@ impl State {
             let mut kept: Vec<Source> = Vec::new();
             for &purpose in &purposes {
                 let mut earlier = opt_outs(before, purpose);
+                // The kept opt-out of a purpose in `also_denied_by` denies this one as before.
+                earlier.retain(|one| self.registry.covers(one.purpose(), purpose));
                 earlier.retain(|one| {
                     (has_left || one.kind == ChoiceKind::OptOut) && !is_forgotten(one.at)
                 });

@@ -107,10 +107,13 @@ impl<'s> Search<'s> {
     /// Returns whether a child has data under a token that it has not shared. A check joins that
     /// token with the parent's, but their notices were written as if they were two identifiers.
     fn has_unshared_data(&self) -> bool {
-        self.web.spellings.iter().any(|Spelling { subject, namespace, .. }| {
+        self.web.spellings.iter().any(|Spelling { identifier, subject, namespace, trust }| {
+            // A gate cannot see the child's links, which could outrank a notice.
+            let has_notice = || self.web.notices.iter().any(|one| one.identifier == *identifier);
             *namespace != self.root
                 && (self.records.of_token(subject.token).next().is_some()
-                    || self.state.is_linked(subject.token))
+                    || self.state.is_linked(subject.token)
+                    || *trust == Trust::Full && has_notice())
                 && self.state.pointer(*namespace, subject.token, PointerKind::ParentToken).is_none()
         })
     }
@@ -429,7 +432,13 @@ impl<'s> Search<'s> {
             if !is_from_account && web.people[id].choices.about(record.purpose()).any(replaces) {
                 continue;
             }
-            let named = web.find(Token { bytes: author, ..key.token() });
+            let token = Token { bytes: author, ..key.token() };
+            // An erasure cannot reach the opt-in if a former child has the link.
+            let erased = self.state.erasures.get(&Key::new(key.namespace(), token));
+            if erased.is_some_and(|erased| erased.revision > record.revision()) {
+                continue;
+            }
+            let named = web.find(token);
             let named = named.filter(|named| web.people.linked(id).any(|other| other == *named));
             let author = match named {
                 _ if author == Consent::NOBODY => Author::Anonymous,

@@ -356,3 +356,14 @@ fn opt_in_of_a_number_does_not_hide_a_newer_opt_out_of_its_digits_in_a_relative(
         ByValue(Brand, vec![Digits], OptOut(Marketing, None)),
     ]);
 }
+
+#[test]
+fn opt_in_of_an_erased_account_does_not_return_with_a_former_child() {
+    assert_matches_model(&[
+        ByValue(Brand, vec![Account, Email], Link),
+        ByValue(Company, vec![Account], OptIn(Mail, PLAIN)),
+        Detach(Brand),
+        ByValue(Company, vec![Account], Erase { linked: true, related: true }),
+        Attach(Brand),
+    ]);
+}

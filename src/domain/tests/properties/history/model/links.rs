@@ -169,7 +169,9 @@ impl Model {
         self.delete_links(is_cut);
         self.cut_authors(request.space, |ends| is_cut(request.space, ends));
         if together {
-            self.link(&before.without_placeholders(request), None);
+            let mut tokens = request.tokens();
+            tokens.retain(|token| !view.is_placeholder(view.resolve(*token)));
+            self.link(&tokens, None);
             let people = named.iter().flat_map(|token| view.person(*token));
             for address in people.filter(|token| token.id.kind() == Type::Email) {
                 let own = view
