@@ -40,7 +40,7 @@ impl State {
         if self.supports(Feature::Inheritance) { subject.clone() } else { subject.without_parent() }
     }
 
-    pub(super) fn pointer(&self, id: NamespaceId, from: Token, kind: PointerKind) -> Option<Token> {
+    pub fn pointer(&self, id: NamespaceId, from: Token, kind: PointerKind) -> Option<Token> {
         let within =
             if kind == PointerKind::SuffixToken { id } else { self.namespaces.parent(id)? };
         let mut pointers = self.records.get(&Key::new(id, from)).pointers();

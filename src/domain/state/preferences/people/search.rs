@@ -107,13 +107,10 @@ impl<'s> Search<'s> {
     /// Returns whether a child has data under a token that it has not shared. A check joins that
     /// token with the parent's, but their notices were written as if they were two identifiers.
     fn has_unshared_data(&self) -> bool {
-        self.web.spellings.iter().any(|Spelling { identifier, subject, namespace, trust }| {
-            // A gate cannot see the child's links, which could outrank a notice.
-            let has_notice = || self.web.notices.iter().any(|one| one.identifier == *identifier);
+        self.web.spellings.iter().any(|Spelling { subject, namespace, .. }| {
             *namespace != self.root
                 && (self.records.of_token(subject.token).next().is_some()
-                    || self.state.is_linked(subject.token)
-                    || *trust == Trust::Full && has_notice())
+                    || self.state.is_linked(subject.token))
                 && self.state.pointer(*namespace, subject.token, PointerKind::ParentToken).is_none()
         })
     }

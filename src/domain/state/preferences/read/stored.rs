@@ -7,6 +7,7 @@ use super::decide::Evaluation;
 use crate::decision::{Check, Choice, ChoiceKind, Denial, Finding, Id, Kind, Origin};
 use crate::registry::PurposeId;
 use crate::state::preferences::people::web::{Notice, Spelling, Trust};
+use crate::state::preferences::store::record::PointerKind;
 use crate::state::preferences::{Depth, Search, Statement, Web};
 use crate::{Decision, DecisionQuery, Millis, Reason, State, SubjectToken, Verdict};
 
@@ -124,8 +125,19 @@ impl Evaluation<'_> {
         let can_expire = web.people.choices().any(|Choice { record, .. }| {
             record.valid_until().is_some() && (!finding.denies() || matters(check, record, self.id))
         });
-        (!can_expire && web.is_certain(check, self.id, finding))
-            .then(|| self.verdict_for(&web, finding))
+        // A gate cannot see the links of a child's unshared token, which could outrank a notice.
+        let is_unshared = |one: &Spelling| {
+            state.namespaces.parent(one.namespace).is_some()
+                && one.trust == Trust::Full
+                && web.notices.iter().any(|notice| notice.identifier == one.identifier)
+                && state
+                    .pointer(one.namespace, one.subject.token, PointerKind::ParentToken)
+                    .is_none()
+        };
+        (!can_expire
+            && !web.spellings.iter().any(is_unshared)
+            && web.is_certain(check, self.id, finding))
+        .then(|| self.verdict_for(&web, finding))
     }
 }
 
