@@ -1,7 +1,6 @@
 //! The safety properties of `docs/design/decisions.md`. The answers come from the real state. The
 //! model only recognizes the exceptions.
 
-use std::cmp::Ordering;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
@@ -57,11 +56,12 @@ fn may_end_denial(before: &Model, after: &Model, step: &Step, check: &Check) -> 
     // That can end an inference, or show that a number's opt-in was this person's.
     let lenient = before.lenient_reason(check);
     let corrects = changes_people && allows(lenient);
-    let changes_crowds = match after.crowds(check.space).cmp(&before.crowds(check.space)) {
-        Ordering::Greater => links,
-        Ordering::Less => erases && check.ids.len() > 1,
-        Ordering::Equal => false,
-    };
+    let changes_crowds = links && after.has_new_crowd(before, check.space)
+        || erases && check.ids.len() > 1 && before.has_new_crowd(after, check.space);
+    // An account's opt-in ends with its link, even if it has expired.
+    let ends_expiry = erases
+        && before.reason(check) == Reason::ConsentEnded
+        && before.has_opt_in_from_account(check);
     // An account's consent counts for its linked addresses and numbers.
     let has_account = check.ids.iter().any(|id| id.kind() == Type::Account);
     let extends_consent = links && has_account && lenient == Reason::DefaultDeny;
@@ -75,6 +75,7 @@ fn may_end_denial(before: &Model, after: &Model, step: &Step, check: &Check) -> 
     corrects
         || erases_shared
         || changes_crowds
+        || ends_expiry
         || extends_consent
         || keeps_nothing
         || after.has_shared_choice(before, check.space)

@@ -12,9 +12,17 @@ impl Model {
     }
 
     pub fn has_shared_erasure(&self, check: &Check) -> bool {
+        self.has_statement(check, Kind::SharedErasure)
+    }
+
+    pub fn has_opt_in_from_account(&self, check: &Check) -> bool {
+        self.has_statement(check, Kind::AccountOptIn)
+    }
+
+    fn has_statement(&self, check: &Check, kind: Kind) -> bool {
         let view = self.view(check.space, &check.ids);
         let mut statements = check.ids.iter().flat_map(|id| view.statements(view.token(*id)));
-        statements.any(|one| one.kind == Kind::SharedErasure)
+        statements.any(|one| one.kind == kind)
     }
 
     /// Returns the reason without inference (rule 7e), and as if every opt-in of an attached

@@ -75,6 +75,12 @@ impl Model {
         SPACES.iter().any(|space| self.view(*space, &[]).crowds.iter().any(|one| one.id == id))
     }
 
+    /// Returns whether a namespace sees a crowd that it does not see in another state.
+    pub fn has_new_crowd(&self, other: &Self, space: Space) -> bool {
+        let known = other.view(space, &[]).crowds;
+        self.view(space, &[]).crowds.iter().any(|crowd| !known.contains(crowd))
+    }
+
     /// Returns the number of crowds that a namespace sees.
     pub fn crowds(&self, space: Space) -> usize {
         self.view(space, &[]).crowds.len()
