@@ -194,7 +194,9 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
     for (check, verdict) in verdicts(state, driven.now) {
         if names_any(state, check, &tokens) || names_any(state, check, &denied) {
             assert_eq!(verdict.reason, Reason::OptedOut, "an erased person is allowed: {check:?}");
-        } else if verdict.reason != Reason::OptedOut || !is_denied_by_relative(check) {
+        } else if !matches!(verdict.reason, Reason::OptedOut | Reason::Overridden)
+            || !is_denied_by_relative(check)
+        {
             assert_eq!(verdict.reason, before[&check].reason, "{check:?}");
         }
     }

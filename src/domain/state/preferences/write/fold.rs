@@ -98,9 +98,10 @@ impl State {
         token: Token,
     ) -> bool {
         let own = self.records.get(&Key::new(id, token));
-        let mut earlier =
-            event.purposes.iter().filter_map(|name| own.repeatable(self.registry.id(name)?));
-        earlier.any(|one| one.companions() == Some(Companions::ALL))
+        let purposes = event.purposes.iter().filter_map(|name| self.registry.id(name));
+        let mut earlier = purposes.flat_map(|purpose| own.opt_outs(purpose, false));
+        earlier
+            .any(|one| one.layer() <= Layer::Separate && one.companions() == Some(Companions::ALL))
             && !self.web(id, all).may_be_shared(token)
     }
 

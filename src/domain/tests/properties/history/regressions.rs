@@ -367,3 +367,27 @@ fn opt_in_of_an_erased_account_does_not_return_with_a_former_child() {
         Attach(Brand),
     ]);
 }
+
+#[test]
+fn opt_out_behind_an_unconfirmed_opt_in_keeps_its_author() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Account, WorkEmail], AskToConfirm(Marketing)),
+        ByValue(Company, vec![Email, Account], DatedOptOut(Marketing, Ago(4))),
+        ByValue(Brand, vec![Account], Mark(Shared)),
+        ByValue(Company, vec![Account], OptOut(Marketing, None)),
+    ]);
+}
+
+#[test]
+fn repeated_opt_in_after_an_unlink_has_its_author_again() {
+    assert_matches_model(&[
+        ByValue(Shop, vec![Loyalty], OptOut(Marketing, None)),
+        ByValue(Shop, vec![Phone, Account], OptIn(Marketing, PLAIN)),
+        ByValue(Shop, vec![Account], Unlink { keep_opt_outs: false, together: false }),
+        ByValue(
+            Shop,
+            vec![Account, Phone],
+            OptIn(Marketing, Terms { expressed: Some(Ago(2)), ..PLAIN }),
+        ),
+    ]);
+}

@@ -126,8 +126,10 @@ impl Model {
 
     fn record_opt_in(&mut self, request: Request, purpose: Purpose, at: u64, until: Option<u64>) {
         let mut opt_ins = self.statements_of(request, Kind::OptIn, purpose, at);
-        opt_ins.extend(opt_ins.clone().iter().flat_map(authored));
-        if let Some(account) = only_account(self.without_placeholders(request)) {
+        let real = self.without_placeholders(request);
+        let holders = opt_ins.iter().filter(|one| real.contains(&one.holder));
+        opt_ins.extend(holders.flat_map(authored).collect::<Vec<_>>());
+        if let Some(account) = only_account(real) {
             let view = self.view(request.space, &[]);
             for holder in view.represented_by(view.resolve(account), purpose) {
                 let own = Token { space: request.space, ..holder };
