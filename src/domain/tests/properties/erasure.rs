@@ -415,3 +415,33 @@ fn erasure_keeps_the_purpose_that_was_opted_out_instead_of_a_related_one() {
     let command = erase_command(&mut company.driven, "b2", 0, false, false);
     erase(&mut company.driven, command);
 }
+
+#[test]
+fn erasure_keeps_a_related_purpose_if_its_source_is_kept_only_in_parts() {
+    let target =
+        |people: &[u8]| Target { namespace: "b2", people: people.to_vec(), by_value: false };
+    let mut company = Company::at_level(FEATURE_LEVEL);
+    for step in [
+        Step::Put {
+            purpose: "sale",
+            default_deny: false,
+            regions: Vec::new(),
+            consent_text: "",
+            also_denied_by: Some("marketing"),
+        },
+        Step::Link(target(&[0, 1])),
+        Step::OptOut(target(&[0]), "marketing", None),
+        Step::OptIn {
+            target: target(&[0]),
+            purpose: "marketing.email",
+            region: None,
+            valid_for_days: 0,
+            backdated_ms: None,
+            unconfirmed: false,
+        },
+    ] {
+        company.play(&step);
+    }
+    let command = erase_command(&mut company.driven, "b2", 0, false, false);
+    erase(&mut company.driven, command);
+}

@@ -1,5 +1,6 @@
 //! Records the opt-outs that a removal would end as statements of those whom they denied (rule 8).
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::slice::from_ref;
@@ -69,6 +70,25 @@ impl State {
         let is_forgotten = |at| {
             is_erased && tokens.iter().any(|one| after.is_forgotten_since(namespace, one.token, at))
         };
+        let is_related = |purpose, one: &Choice| !self.registry.covers(one.purpose(), purpose);
+        let earlier = LazyCell::new(|| {
+            let mut all = Vec::new();
+            for &purpose in &purposes {
+                let mut denials = opt_outs(before, purpose);
+                denials.retain(|one| {
+                    (has_left || one.kind == ChoiceKind::OptOut) && !is_forgotten(one.at)
+                });
+                // Of those with one date, the one that reaches furthest and ends last is kept.
+                denials.sort_by_key(|one| {
+                    let is_exact = one.purpose() == purpose && !one.record.is_part();
+                    Reverse((one.at, stays_anonymous(before, one), is_exact, one.record.revision()))
+                });
+                all.extend(denials.into_iter().map(|one| (purpose, one)));
+            }
+            // A denial through `also_denied_by` is kept only if the purpose that it lists is not.
+            all.sort_by_key(|(purpose, one)| is_related(*purpose, one));
+            all
+        });
         let is_new = |one: &&SubjectToken| {
             !seen.contains(&(one.token, false)) && seen.insert((one.token, web.is_truncated))
         };
@@ -77,28 +97,19 @@ impl State {
             let now =
                 after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);
             let mut kept: Vec<Source> = Vec::new();
-            for &purpose in &purposes {
-                let mut earlier = opt_outs(before, purpose);
-                // The kept opt-out of a purpose in `also_denied_by` denies this one as before.
-                earlier.retain(|one| self.registry.covers(one.purpose(), purpose));
-                earlier.retain(|one| {
-                    (has_left || one.kind == ChoiceKind::OptOut) && !is_forgotten(one.at)
-                });
-                // Of those with one date, the one that reaches furthest and ends last is kept.
-                earlier.sort_by_key(|one| {
-                    let is_exact = one.purpose() == purpose && !one.record.is_part();
-                    Reverse((one.at, stays_anonymous(before, one), is_exact, one.record.revision()))
-                });
-                for lost in earlier {
-                    for part in self.wholly_denied(before, lost, purpose, &purposes) {
-                        let new = self.kept_from(before, namespace, lost, part);
-                        let is_kept = kept.iter().any(|one| {
-                            self.registry.covers(one.topic.purpose, part)
-                                && (one.time() == lost.at || Standing::of(one).outlasts(&new))
-                        });
-                        if !is_kept && !after.still_has(&now, lost, &new) {
-                            kept.push(new);
-                        }
+            for &(purpose, lost) in &*earlier {
+                for part in self.wholly_denied(before, lost, purpose, &purposes) {
+                    let new = self.kept_from(before, namespace, lost, part);
+                    let is_kept = kept.iter().any(|one| {
+                        let covers = |id: &PurposeId| self.registry.covers(one.topic.purpose, *id);
+                        let is_same = one.time() == lost.at;
+                        covers(&part) && (is_same || Standing::of(one).outlasts(&new))
+                            || is_same
+                                && is_related(purpose, lost)
+                                && self.registry.also_denied_by(part).iter().any(covers)
+                    });
+                    if !is_kept && !after.still_has(&now, lost, &new) {
+                        kept.push(new);
                     }
                 }
             }

@@ -42,7 +42,7 @@ impl State {
                                     .any(|one| Kind::of(&one.identifier_type) <= Kind::Email))
                             && !self.is_denied(&web, purpose)
                             && !self.would_speak_anew(&web, change.tokens, &record)
-                            // An unlink has deleted the opt-in's author.
+                            // The link may be new after an unlink, which deleted the author.
                             && !self.would_tie(change.namespace_id, change.tokens)
                     }
                     StatementKind::OptOut

@@ -61,7 +61,7 @@ fn may_end_denial(before: &Model, after: &Model, step: &Step, check: &Check) -> 
     // An account's opt-in ends with its link, even if it has expired.
     let ends_expiry = erases
         && before.reason(check) == Reason::ConsentEnded
-        && before.has_opt_in_from_account(check);
+        && after.opt_ins_from_accounts(check) < before.opt_ins_from_accounts(check);
     // An account's consent counts for its linked addresses and numbers.
     let has_account = check.ids.iter().any(|id| id.kind() == Type::Account);
     let extends_consent = links && has_account && lenient == Reason::DefaultDeny;

@@ -12,17 +12,17 @@ impl Model {
     }
 
     pub fn has_shared_erasure(&self, check: &Check) -> bool {
-        self.has_statement(check, Kind::SharedErasure)
+        self.count(check, Kind::SharedErasure) > 0
     }
 
-    pub fn has_opt_in_from_account(&self, check: &Check) -> bool {
-        self.has_statement(check, Kind::AccountOptIn)
+    pub fn opt_ins_from_accounts(&self, check: &Check) -> usize {
+        self.count(check, Kind::AccountOptIn)
     }
 
-    fn has_statement(&self, check: &Check, kind: Kind) -> bool {
+    fn count(&self, check: &Check, kind: Kind) -> usize {
         let view = self.view(check.space, &check.ids);
-        let mut statements = check.ids.iter().flat_map(|id| view.statements(view.token(*id)));
-        statements.any(|one| one.kind == kind)
+        let statements = check.ids.iter().flat_map(|id| view.statements(view.token(*id)));
+        statements.filter(|one| one.kind == kind).count()
     }
 
     /// Returns the reason without inference (rule 7e), and as if every opt-in of an attached
