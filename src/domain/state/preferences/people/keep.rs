@@ -128,6 +128,12 @@ impl State {
             if one.kind == ChoiceKind::Erasure {
                 return one.at == lost.at;
             }
+            // A relative may just have kept a newer one in its place.
+            if (one.key, one.record.selector()) == (lost.key, lost.record.selector())
+                && one.at >= lost.at
+            {
+                return true;
+            }
             let is_own = self.namespaces.list_info(one.key.namespace()).is_none()
                 && web.find(one.key.token()) == web.named.first().copied();
             // The parent's opt-in revokes only the parent's opt-outs.

@@ -236,10 +236,9 @@ impl<'a> View<'a> {
     ) -> Option<EventId> {
         let id = actual.named[0];
         // The parent has no notice of what an account has lifted there, if something else denies.
-        let has_parents =
-            web.people[id].choices_of(ChoiceKind::OptOut).any(|one| one.origin == Origin::Parent);
+        let may_be_hidden = web.people.choices().any(Choice::is_refusal);
         let covering = web.people[id].choices.iter().filter(|one| {
-            (one.origin == Origin::Here || has_parents)
+            (one.origin == Origin::Here || may_be_hidden)
                 && actual.registry.covers(one.purpose(), purpose)
         });
         let is_replaced = |spoken: &Choice| {

@@ -391,3 +391,31 @@ fn repeated_opt_in_after_an_unlink_has_its_author_again() {
         ),
     ]);
 }
+
+#[test]
+fn child_keeps_nothing_that_the_parent_has_replaced_with_a_newer_kept_opt_out() {
+    let unlink = |keep_opt_outs| Unlink { keep_opt_outs, together: false };
+    assert_matches_model(&[
+        ByValue(Company, vec![Phone], OptOut(Mail, None)),
+        ByValue(Company, vec![Phone, Email], Link),
+        ByValue(Company, vec![Phone], unlink(true)),
+        ByValue(Shop, vec![Email, OtherAccount], Link),
+        Attach(Shop),
+        ByValue(Shop, vec![Email, Account], Link),
+        ByToken(Company, vec![Account], OptOut(Mail, None)),
+        ByValue(Company, vec![Account], unlink(true)),
+        ByToken(Company, vec![Email], unlink(false)),
+    ]);
+}
+
+#[test]
+fn child_learns_that_an_account_has_spoken_in_the_parent_behind_a_notice() {
+    assert_matches_model(&[
+        ByValue(Company, vec![Device], OptOut(All, None)),
+        ByValue(Company, vec![Phone, Loyalty], Link),
+        ByValue(Company, vec![Phone, Account], Link),
+        ByValue(Company, vec![Account], OptIn(All, PLAIN)),
+        ByValue(Company, vec![Loyalty], OptOut(All, None)),
+        ByValue(Brand, vec![Loyalty], OptIn(All, PLAIN)),
+    ]);
+}

@@ -165,7 +165,8 @@ impl Model {
     pub(super) fn ask_to_confirm(&mut self, request: Request, purpose: Purpose) {
         for statement in self.statements_of(request, Kind::Unconfirmed, purpose, self.now) {
             let has_preference = self.held_by(request.space, statement.holder).any(|old| {
-                old.purpose.covers(purpose)
+                old.holder == statement.holder
+                    && old.purpose.covers(purpose)
                     && !old.kind.is_kept()
                     && !matches!(old.kind, Kind::AccountOptIn | Kind::Pending)
             });
