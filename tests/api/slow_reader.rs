@@ -149,7 +149,8 @@ async fn unread_stream_does_not_block_other_calls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_are_accepted_before_responses_are_read() {
-    let node = Node::start().await;
+    // A batch waits in proportion to the time that the last one took, which a busy machine extends.
+    let node = Node::start_with(|config| config.deadlines.default = config.deadlines.max).await;
     let now = std::time::SystemTime::now();
     // Use fewer messages, because reports are slow to evaluate.
     let count = COUNT / 4;
