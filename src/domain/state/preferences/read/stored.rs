@@ -125,11 +125,15 @@ impl Evaluation<'_> {
         let can_expire = web.people.choices().any(|Choice { record, .. }| {
             record.valid_until().is_some() && (!finding.denies() || matters(check, record, self.id))
         });
-        // A gate cannot see the links of a child's unshared token, which could outrank a notice.
+        // A gate cannot see the links of a child's unshared token. They could outrank a notice, but
+        // not the parent's own opt-out.
         let is_unshared = |one: &Spelling| {
             state.namespaces.parent(one.namespace).is_some()
                 && one.trust == Trust::Full
                 && web.notices.iter().any(|notice| notice.identifier == one.identifier)
+                && !check.direct_denials(self.id).iter().any(|denial| {
+                    (denial.denied, denial.choice.origin) == (one.identifier, Origin::Parent)
+                })
                 && state
                     .pointer(one.namespace, one.subject.token, PointerKind::ParentToken)
                     .is_none()
