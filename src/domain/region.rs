@@ -88,8 +88,9 @@ impl Region {
     }
 }
 
+/// Searches a list of two-letter codes with one space between them.
 fn is_listed(country: &str, countries: &str) -> bool {
-    country.len() == 2 && countries.split(' ').any(|code| code == country)
+    countries.as_bytes().chunks(3).any(|code| code.get(..2) == Some(country.as_bytes()))
 }
 
 impl fmt::Display for Region {
