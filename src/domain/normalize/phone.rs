@@ -40,7 +40,8 @@ pub fn normalize(trimmed: &str, country: Option<Region>) -> Result<String, Rejec
             || {
                 invalid(
                     "the phone number must start with `+` and the country code (such as \
-                     +442079460958) when no default country is set",
+                     +442079460958), unless the namespace has a country for phone numbers \
+                     (`refrain namespace configure --phone-country`)",
                 )
             },
             Ok,
