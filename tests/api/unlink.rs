@@ -147,6 +147,21 @@ async fn console_shows_effect_to_proposer_and_approver() {
 }
 
 #[tokio::test]
+async fn new_child_reports_its_earlier_opt_outs_of_sale_until_they_are_sent_again() {
+    const WARNING: &str = "bought has opt-outs of the family purposes";
+    let opt_out = |purpose| format!("opt-out {EMAIL} --purpose {purpose} --namespace bought");
+    let family = Family::start().await;
+    family.cli("namespace add bought").await;
+    family.cli(&opt_out("sale")).await;
+    family.cli("opt-out --email bob@example.com --purpose marketing --namespace bought").await;
+    let text = family.cli("namespace configure bought --parent default").await;
+    assert!(text.contains(WARNING), "{text}");
+    assert!(family.run("root", "doctor").await.1.contains(WARNING));
+    family.cli(&opt_out("sale")).await;
+    assert!(!family.run("root", "doctor").await.1.contains(WARNING));
+}
+
+#[tokio::test]
 async fn file_shares_earlier_links_and_reports_bad_rows() {
     const WARNING: &str = "bought has 2 linked identifiers";
     let family = Family::start().await;

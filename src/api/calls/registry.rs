@@ -1,6 +1,6 @@
 //! `RegistryService`: purposes, namespaces, schema floors and service usage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
@@ -261,7 +261,12 @@ impl Api {
         let api = self.clone();
         let response = run_blocking(move || {
             let has_children = names.iter().any(|name| state.parent(name).is_some());
-            let counts = if has_children { state.count_unshared_links() } else { BTreeMap::new() };
+            let (counts, opted_out) = if has_children {
+                (state.count_unshared_links(), state.children_with_unshared_opt_outs())
+            } else {
+                (BTreeMap::new(), BTreeSet::new())
+            };
+            let opted_out = names.iter().filter(|name| opted_out.contains(name));
             let count = |name: &Namespace| {
                 Some(v1::UnsharedLinks {
                     namespace: name.to_string(),
@@ -270,6 +275,7 @@ impl Api {
             };
             v1::CountUnsharedLinksResponse {
                 children: names.iter().filter_map(count).collect(),
+                children_with_unshared_opt_outs: opted_out.map(ToString::to_string).collect(),
                 ..api.0.alias_scan.run(&state, &api.parts().feed, &names)
             }
         });

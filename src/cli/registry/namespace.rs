@@ -170,13 +170,13 @@ async fn list(session: &Session) -> CommandResult {
     session.output.show(table, json)
 }
 
-/// Returns a warning for each child with unshared links, or only for the given one.
+/// Returns a warning for each child with unshared links or opt-outs, or only for the given one.
 pub fn unshared_links(
     only: Option<&str>,
     counted: Result<refrain_proto::v1::CountUnsharedLinksResponse, refrain_client::Error>,
 ) -> Vec<String> {
-    let mut children = match counted {
-        Ok(response) => response.children,
+    let (mut children, mut opted_out) = match counted {
+        Ok(response) => (response.children, response.children_with_unshared_opt_outs),
         Err(error) => return vec![format!("cannot count unshared links: {}", error.message())],
     };
     children.retain(|child| only.is_none_or(|only| only == child.namespace));
@@ -190,7 +190,16 @@ pub fn unshared_links(
             labels::pluralize(child.identifiers, "linked identifier")
         )
     });
-    warnings.collect()
+    opted_out.retain(|child| only.is_none_or(|only| only == child));
+    let missed = opted_out.iter().map(|child| {
+        format!(
+            "namespace {child} has opt-outs of the family purposes that do not count in its \
+             related namespaces yet: import its lists again with `refrain import --namespace \
+             {child}`, and send its customers with `refrain identifiers link --namespace {child} \
+             --file FILE`"
+        )
+    });
+    warnings.chain(missed).collect()
 }
 
 const RESEND_LINKS: &str = "note: this setting applies to the existing links, but adds none; to \

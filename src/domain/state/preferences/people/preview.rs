@@ -7,8 +7,8 @@ use refrain_proto::v1::{EndedOptOuts, UnlinkEffect};
 use super::graph::{Graph, Member};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
-    Approve, Body, ChangeKind, Command, Millis, Namespace, Pending, ProposedChange, Reason,
-    RequestId, TokenRole, Unlink, limits,
+    Approve, Body, ChangeKind, Command, IdentifierType, Millis, Namespace, Pending, ProposedChange,
+    Reason, RequestId, SubjectToken, TokenRole, Unlink, limits,
 };
 
 impl State {
@@ -140,6 +140,26 @@ impl State {
                     && !(unlink.together && graph.named.contains(other))
             })
         })
+    }
+
+    /// Returns the children with an opt-out of a family purpose that their relatives cannot find.
+    pub fn children_with_unshared_opt_outs(&self) -> BTreeSet<&Namespace> {
+        let mut unshared = BTreeSet::new();
+        for (key, record) in self.records.iter() {
+            let id = self.namespaces.owner(key.namespace());
+            let subject = || SubjectToken::new(IdentifierType::NONE, key.token());
+            let overlaps = |listed| self.registry.overlap(record.purpose(), listed);
+            if self.namespaces.parent(id).is_some()
+                && !unshared.contains(&id)
+                && record.opts_out()
+                && !(record.is_notice() || record.is_bounce() || self.erasures.wrote(&key, &record))
+                && self.family_purposes(id).into_iter().any(overlaps)
+                && self.shared_token(id, &subject()).is_none()
+            {
+                unshared.insert(id);
+            }
+        }
+        unshared.into_iter().filter_map(|id| self.namespaces.name(id)).collect()
     }
 
     /// Counts the linked identifiers of each child that the rest of its family cannot find.
