@@ -341,6 +341,7 @@ impl Apply<'_> {
             namespace,
             namespace_id,
             tokens: row.tokens,
+            ambiguous: &[],
             denied: row.purposes,
             opt_in: Vec::new(),
             signal: Signal::Import,

@@ -13,7 +13,7 @@ pub fn ns(text: &str) -> Namespace {
 
 /// Parses `+number`, `#digits` for a phone hash, `d:device`, `type=value`, `name@` or an
 /// account ID.
-fn identifier(word: &str) -> Identifier {
+pub fn identifier(word: &str) -> Identifier {
     let (kind, form) = match word.as_bytes() {
         [b'+', ..] => ("phone", Form::Value(word.into())),
         [b'#', ..] => ("phone", Form::Sha256(token::value_sha256(&word[1..]).to_vec())),

@@ -526,6 +526,25 @@ fn retry_of_opt_out_with_exception_keeps_the_exception() {
 }
 
 #[test]
+fn opt_in_event_allows_a_number_unless_its_last_digits_are_listed() {
+    let mut family = Family::new();
+    family.import("solo", "bob@", EMAIL);
+    let (key, settings) = (TokenKey::new([7; 32]), family.0.state.token_settings(&ns("solo")));
+    let tokens = settings.tokenizer(&key).tokens(&[super::family::identifier(NUMBER)]).unwrap();
+    let digits = SubjectToken { role: TokenRole::Primary, ..tokens.last().unwrap().clone() };
+    let mut allows_after = |change, tokens: &[SubjectToken], purpose| {
+        let request = family.0.preference(change, &[], &[purpose]);
+        let set = SetPreference { namespace: ns("solo"), tokens: tokens.to_vec(), ..request };
+        family.send(Body::SetPreference(set)).unwrap();
+        let event = family.0.events.iter().rfind(|event| event.derivation.is_none()).unwrap();
+        event.decisions.iter().any(|(name, one)| name.as_str() == SMS && *one == Decision::Allow)
+    };
+    assert!(allows_after(OptIn, &tokens, SMS));
+    allows_after(OptOut, &[digits], SMS);
+    assert!(!allows_after(OptIn, &tokens, "marketing"));
+}
+
+#[test]
 fn missing_consents_lists_purposes_that_only_the_old_address_has() {
     let mut family = Family::new();
     family.0.put(Purpose { default_deny: true, ..purpose(EMAIL) }).unwrap();

@@ -151,7 +151,7 @@ impl Apply<'_> {
             // different sources. If the person opted in after being added to that shared list,
             // treat an undated row as a new opt-out.
             None if self.opted_in_since_listed(row, linked_opt_ins) => Some(self.state.log_time),
-            None if row.is_bounce => {
+            None if self.may_repeat_opt_out(row) => {
                 self.returned_at(row).or_else(|| self.listed_before_bounce(row))
             }
             None => self.returned_at(row),
@@ -177,8 +177,7 @@ impl Apply<'_> {
             for subject in identifier {
                 let key = Key::new(row.partition, subject.token);
                 let mut rows = state.records.entry_rows(&key, row.entry(*purpose));
-                if rows.is_empty() && row.is_bounce {
-                    // See `listed_before_bounce`.
+                if rows.is_empty() && self.may_repeat_opt_out(row) {
                     rows = state.records.entry_rows(&key, Selector::entry(*purpose, false));
                 }
                 if rows.iter().any(|one| one.imports.contains(baseline)) {
@@ -201,8 +200,13 @@ impl Apply<'_> {
         row.purposes.iter().filter_map(for_purpose).max()
     }
 
-    /// Returns the date of the opt-out that an address's first bounce repeats. Earlier imports of
-    /// the same export stored its bounces as opt-outs, and the person may have opted in since.
+    /// Below feature level 20, an address's first bounce repeats its opt-out in the same list,
+    /// because earlier imports stored bounces as opt-outs.
+    fn may_repeat_opt_out(&self, row: &ListRow<'_>) -> bool {
+        row.is_bounce && !self.state.supports(Feature::LatestWish)
+    }
+
+    /// Returns the date of the opt-out that an address's first bounce repeats.
     fn listed_before_bounce(&self, row: &ListRow<'_>) -> Option<Millis> {
         let entries = self.state.records.get(&Key::new(row.partition, row.tokens.first()?.token));
         let dates =

@@ -439,14 +439,7 @@ impl<'s> Search<'s> {
             let named = named.filter(|named| web.people.linked(id).any(|other| other == *named));
             let author = match named {
                 _ if author == Consent::NOBODY => Author::Anonymous,
-                Some(account) if is_from_account => {
-                    let mut requested = web.edges_of(id).filter(|edge| !edge.is_imported);
-                    if !requested.any(|edge| web.find(edge.to.token) == named) {
-                        continue;
-                    }
-                    Author::Account(account)
-                }
-
+                Some(account) if is_from_account => Author::Account(account),
                 Some(named) => Author::Named(named),
                 None => continue,
             };

@@ -11,9 +11,9 @@ use crate::{
     event::{Event, EventKind, EventToken},
     feature::Feature,
     limits,
-    names::{PurposeName, ServiceName},
+    names::{IdentifierType, PurposeName, ServiceName},
     registry::PurposeId,
-    token::SubjectToken,
+    token::{SubjectToken, TokenRole},
 };
 
 impl State {
@@ -22,7 +22,17 @@ impl State {
     /// `tokens` contains the event's subject tokens as given in the request. Looking up opt-outs in
     /// the parent namespace requires the person's token in that namespace. If that token is
     /// missing, an ALLOW could be wrong, so only DENY decisions are added.
-    pub fn with_decisions(&self, mut event: Event, tokens: &[SubjectToken]) -> Event {
+    pub fn with_decisions(&self, event: Event, tokens: &[SubjectToken]) -> Event {
+        self.with_decisions_beside(event, tokens, &[])
+    }
+
+    /// Like [`Self::with_decisions`], with the request's [ambiguous](TokenRole::Ambiguous) tokens.
+    pub fn with_decisions_beside(
+        &self,
+        mut event: Event,
+        tokens: &[SubjectToken],
+        ambiguous: &[SubjectToken],
+    ) -> Event {
         if !self.supports(Feature::EventDecisions) {
             return event;
         }
@@ -42,11 +52,8 @@ impl State {
             at: self.log_time,
             region: None,
         };
-        // An imported list may store an opt-out under just the last digits of a phone number. The
-        // event has no token for those digits, so an ALLOW for a phone number could be wrong.
-        let phone = tokens.iter().any(|subject| subject.identifier_type.as_str() == "phone");
-        let is_complete =
-            self.check_parent_tokens(id, tokens).is_ok() && !(phone && self.has_lists(id));
+        let is_complete = self.check_parent_tokens(id, tokens).is_ok()
+            && !(self.has_lists(id) && self.may_have_listed_digits(tokens, ambiguous));
         // Consumers apply an event's decisions to each of its tokens.
         let subject = self.gather(id, tokens).separately();
         let decided = self.affected_purposes(&event).into_iter().filter_map(|at| {
@@ -57,6 +64,20 @@ impl State {
         });
         event.decisions = decided.collect();
         event
+    }
+
+    /// Returns whether a list may have an opt-out under just the last digits of a phone number in
+    /// `tokens`, which would make an ALLOW wrong.
+    fn may_have_listed_digits(&self, tokens: &[SubjectToken], ambiguous: &[SubjectToken]) -> bool {
+        let is_phone = |one: &&SubjectToken| one.identifier_type == IdentifierType::PHONE;
+        let mut numbers = tokens.iter().filter(is_phone);
+        if !self.supports(Feature::LatestWish) {
+            return numbers.next().is_some();
+        }
+        let digits = ambiguous.iter().filter(is_phone);
+        let is_stored = |token| self.records.of_token(token).next().is_some();
+        numbers.filter(|one| one.role != TokenRole::Alternate).count() > digits.clone().count()
+            || digits.flat_map(SubjectToken::parts).any(is_stored)
     }
 
     /// Returns the purposes whose decisions an event may affect, up to the per-event limit:

@@ -70,6 +70,7 @@ impl Apply<'_> {
             namespace: &set.namespace,
             namespace_id: self.state.namespaces.id(&set.namespace)?,
             tokens: set.recorded_tokens(),
+            ambiguous: &set.tokens[set.recorded_tokens().len()..],
             denied: valid.collect(),
             opt_in: Vec::new(),
             signal: set.signal,

@@ -144,19 +144,22 @@ impl Web {
         })
     }
 
-    /// Returns the identifier of a kind that a request has last named with an account.
+    /// Returns the identifier of a kind that was last named with an account. Requests come before
+    /// imports.
     fn latest(&self, account: Id, kind: Kind) -> Option<Id> {
         let linked = |edge: &Edge| {
             self.find(edge.to.token).filter(|id| self.people.linked(account).any(|one| one == *id))
         };
-        let edges = self.edges_of(account).filter(|edge| edge.kind == kind && !edge.is_imported);
-        let edges = edges.filter(|edge| linked(edge).is_some());
-        let rank = |edge: &&Edge| (edge.namespace == self.namespace, edge.revision);
+        let edges =
+            self.edges_of(account).filter(|edge| edge.kind == kind && linked(edge).is_some());
+        // Neither a ring nor a list records the order of its links.
+        let order = |edge: &Edge| edge.revision.filter(|_| !edge.is_imported);
+        let rank =
+            |edge: &&Edge| (!edge.is_imported, edge.namespace == self.namespace, order(edge));
         let latest = edges.clone().max_by_key(rank)?;
-        // A ring does not record the order of its links.
         let mut rivals = edges.filter(|edge| rank(edge) == rank(&latest));
         let is_certain =
-            latest.revision.is_some() || rivals.all(|edge| linked(edge) == linked(latest));
+            order(latest).is_some() || rivals.all(|edge| linked(edge) == linked(latest));
         if is_certain { linked(latest) } else { None }
     }
 }

@@ -33,6 +33,8 @@ pub struct SubjectChange<'a> {
     pub namespace: &'a Namespace,
     pub namespace_id: NamespaceId,
     pub tokens: &'a [SubjectToken],
+    /// The request's other tokens, under which nothing is recorded.
+    pub ambiguous: &'a [SubjectToken],
     /// Opt-outs or unconfirmed opt-ins; see `SetPreference::denied`.
     pub(crate) denied: Vec<PurposeId>,
     pub(crate) opt_in: Vec<PurposeId>,
@@ -141,7 +143,7 @@ impl Apply<'_> {
 
         let event = self.change_event(change, &affected);
         self.state.fold(&event)?;
-        let event = self.state.with_decisions(event, change.tokens);
+        let event = self.state.with_decisions_beside(event, change.tokens, change.ambiguous);
         if let Some(sealed) = change.evidence {
             self.state.insert_evidence_key(&event, change.namespace_id, sealed.key);
         }

@@ -6,7 +6,7 @@ use super::steps::Action::{
     Append, DatedOptOut, Erase, Import, LeaveList, Link, OptIn, OptOut, Unlink,
 };
 use super::steps::Id::{Account, Device, Email, OtherAccount, Phone, WorkEmail};
-use super::steps::List::Crm;
+use super::steps::List::{Bounces, Crm};
 use super::steps::Purpose::{All, Mail, Marketing, Sms};
 use super::steps::Space::{Brand, Company, Shop};
 use super::steps::Step::{Attach, ByToken, ByValue, Detach, Undo, Wait};
@@ -196,6 +196,41 @@ fn opt_in_by_account_revokes_unsubscribe_by_link() {
     ];
     assert_mail(&history, Shop, &[Email], OptedIn);
     assert_mail(&history, Shop, &[Email, Account], OptedIn);
+}
+
+#[test]
+fn opt_in_by_account_reaches_its_sole_imported_address() {
+    let mut history = vec![
+        ByValue(Shop, vec![Email, Account], Import(Crm, Mail, None)),
+        ByValue(Shop, vec![Account], OptIn(Mail, PLAIN)),
+    ];
+    assert_mail(&history, Shop, &[Email], OptedIn);
+    history.push(Undo(0));
+    assert_mail(&history, Shop, &[Email], DefaultAllow);
+}
+
+#[test]
+fn opt_in_by_account_skips_an_imported_address_beside_another() {
+    for (action, expected) in [(Link, OptedIn), (Import(Crm, Mail, None), OptedOut)] {
+        let history = [
+            ByValue(Shop, vec![WorkEmail, Account], action),
+            ByValue(Shop, vec![Email, Account], Import(Crm, Mail, None)),
+            ByValue(Shop, vec![Account], OptIn(Mail, PLAIN)),
+        ];
+        assert_mail(&history, Shop, &[Email], OptedOut);
+        assert_mail(&history, Shop, &[WorkEmail], expected);
+    }
+}
+
+#[test]
+fn first_bounce_counts_from_its_import_and_its_repeats_do_not() {
+    let bounce = ByValue(Shop, vec![Email], Import(Bounces, Mail, None));
+    let opt_in = ByValue(Shop, vec![Email], OptIn(Mail, PLAIN));
+    let mut history =
+        vec![ByValue(Shop, vec![Email], Import(Crm, Mail, None)), opt_in.clone(), bounce.clone()];
+    assert_mail(&history, Shop, &[Email], Reason::Bounced);
+    history.extend([opt_in, bounce]);
+    assert_mail(&history, Shop, &[Email], OptedIn);
 }
 
 #[test]

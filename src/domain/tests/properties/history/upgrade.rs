@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::cluster::{Cluster, namespace, purpose_name, token};
 use super::examples::PLAIN;
 use super::model::Model;
-use super::steps::{Action, IDS, Id, Purpose, SPACES, Space, Step};
+use super::steps::{Action, IDS, Id, List, Purpose, SPACES, Space, Step};
 use super::{assert_all, checks, decision, seeds};
 use crate::{Decision, Event, EventKind, FEATURE_LEVEL, Token};
 
@@ -110,6 +110,9 @@ fn allows_only_with_model(mut cluster: Cluster, history: &[Step]) -> Result<(), 
         match step {
             Step::Detach(space) => detached.push(*space),
             Step::Attach(space) if detached.contains(space) => continue,
+            // At level 19, an undated bounce can get the date of an opt-out.
+            Step::ByValue(.., Action::Import(List::Bounces, _, None))
+            | Step::ByToken(.., Action::Import(List::Bounces, _, None)) => continue,
             // Level 19 also takes a custom ID for the author of a number's opt-in.
             Step::ByValue(_, ids, Action::OptIn(..) | Action::OptOutExcept(..))
             | Step::ByToken(_, ids, Action::OptIn(..) | Action::OptOutExcept(..))

@@ -115,13 +115,9 @@ impl Model {
         for mut statement in statements {
             statement.is_anonymous = statement.named.iter().all(|token| unnamed.contains(token));
 
-            let mut row = Row { at, is_dated, imports };
+            let row = Row { at, is_dated, imports };
             let (is_anonymous, named) = (statement.is_anonymous, statement.named.clone());
             let index = self.find_entry(&statement, list).unwrap_or_else(|| {
-                // An undated first bounce repeats the address's opt-out in the same list.
-                if let (None, Some(index)) = (ago, self.find_entry(&statement, list.name())) {
-                    row.at = self.entries[index].statement.at;
-                }
                 self.entries.push(Entry { statement, rows: Vec::new() });
                 self.entries.len() - 1
             });

@@ -1,6 +1,7 @@
 //! Rules 1 and 5: opt-outs, signals and opt-ins.
 
 use super::super::steps::{GPC_PURPOSE, Outcome, Purpose, Region, Terms, Type};
+use super::links::Link;
 use super::opt_outs::Evaluation;
 use super::view::View;
 use super::{Kind, Model, Request, Statement, Token};
@@ -243,11 +244,11 @@ impl View<'_> {
             return Vec::new();
         }
         let latest = |kind| {
-            let links = self.links(account);
-            links
-                .filter(|(other, link)| other.id.kind() == kind && link.imports.is_none())
-                .max_by_key(|(_, link)| link.space() == self.space)
-                .map(|(other, _)| other)
+            let links = || self.links(account).filter(move |(other, _)| other.id.kind() == kind);
+            let rank = |link: &Link| (link.imports.is_none(), link.space() == self.space);
+            let (latest, best) = links().max_by_key(|(_, link)| rank(link))?;
+            let is_sole = links().all(|(other, link)| other == latest || rank(link) < rank(best));
+            (best.imports.is_none() || is_sole).then_some(latest)
         };
         let is_skipped = |token: Token| {
             // A relative's token is unknown here until it is shared.

@@ -56,10 +56,7 @@ impl Model {
         let mut statements = std::mem::take(&mut view.statements);
         statements.retain(|(holder, one)| {
             one.author.is_none_or(|author| {
-                view.links(*holder).any(|(other, link)| {
-                    other == view.resolve(author)
-                        && (one.kind == Kind::OptIn || link.imports.is_none())
-                })
+                view.neighbors(*holder).any(|other| other == view.resolve(author))
             })
         });
         view.statements = statements;
