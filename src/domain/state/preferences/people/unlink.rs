@@ -21,6 +21,7 @@ impl State {
         if let (Some(Derivation::Undone), [first, others @ ..]) = (event.derivation, tokens) {
             let is_named = |tie: &Tie| others.iter().any(|one| one.token.bytes == tie.to);
             self.records.untie(Key::new(partition, first.token), is_named);
+            self.end_opt_ins_of_unlinked_accounts(self.namespaces.owner(partition), tokens);
             return Ok(());
         }
         if is_current && event.list.is_none() {

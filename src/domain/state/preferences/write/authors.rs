@@ -2,12 +2,13 @@
 
 use super::fold::Update;
 use crate::decision::{Id, Kind, Role};
+use crate::state::preferences::people::search::Depth;
 use crate::state::preferences::people::web::{Edge, Web};
 use crate::state::preferences::store::record::Companions;
 use crate::state::preferences::store::records::{Consent, SubjectRecords, Tied};
 use crate::state::preferences::{Key, Statement};
 use crate::state::{State, registry::NamespaceId};
-use crate::{Event, Rejection, SubjectToken, limits};
+use crate::{Event, Rejection, SubjectToken, Token, limits};
 
 impl State {
     /// Runs after an event's opt-ins and links have been stored.
@@ -95,6 +96,27 @@ impl State {
                 if !self.awaits_confirmation(id, &tokens, &record) {
                     let author = account[0].token.bytes;
                     self.add_consent(id, holder, Consent { author, is_from_account: true, record });
+                }
+            }
+        }
+    }
+
+    /// Ends rule 5 between the first token and each of the others, unless they are still linked.
+    pub fn end_opt_ins_of_unlinked_accounts(&mut self, id: NamespaceId, tokens: &[SubjectToken]) {
+        let starts = tokens.iter().map(|one| (id, vec![one.clone()])).collect();
+        let web = self.web_around(id, &starts, Depth::Stored);
+        let Some((&first, others)) = web.named.split_first() else { return };
+        let is_linked = |other| web.edges_of(first).any(|e| web.find(e.to.token) == Some(other));
+        let separate = others.iter().filter(|other| !is_linked(**other));
+        let family = self.family(id);
+        for (holder, account) in separate.flat_map(|&other| [(first, other), (other, first)]) {
+            for token in web.spellings_of(holder).map(|one| one.subject.token) {
+                let is_ended = |one: &Consent| {
+                    one.is_from_account
+                        && web.find(Token { bytes: one.author, ..token }) == Some(account)
+                };
+                for key in family.iter().map(|id| Key::new(*id, token)) {
+                    self.records.update_tied(key, |of| of.retain_consents(|one| !is_ended(one)));
                 }
             }
         }

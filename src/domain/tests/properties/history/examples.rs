@@ -205,7 +205,7 @@ fn opt_in_by_account_reaches_its_sole_imported_address() {
         ByValue(Shop, vec![Account], OptIn(Mail, PLAIN)),
     ];
     assert_mail(&history, Shop, &[Email], OptedIn);
-    history.push(Undo(0));
+    history.extend([Undo(0), ByValue(Shop, vec![Email, Account], Link)]);
     assert_mail(&history, Shop, &[Email], DefaultAllow);
 }
 

@@ -62,9 +62,9 @@ fn may_end_denial(before: &Model, after: &Model, step: &Step, check: &Check) -> 
     let ends_expiry = erases
         && before.reason(check) == Reason::ConsentEnded
         && after.opt_ins_from_accounts(check) < before.opt_ins_from_accounts(check);
-    // An undo or a departure only suspends it.
-    let resumes = after.linked_opt_ins_from_accounts(check.space)
-        > before.linked_opt_ins_from_accounts(check.space);
+    // A brand's departure only suspends it.
+    let resumes =
+        after.linked_opt_ins_from_accounts(check) > before.linked_opt_ins_from_accounts(check);
     // An account's consent counts for its linked addresses and numbers.
     let has_account = check.ids.iter().any(|id| id.kind() == Type::Account);
     let extends_consent = links && has_account && lenient == Reason::DefaultDeny;

@@ -1,6 +1,6 @@
 //! Combines opt-outs, erasures, bounces, overrides, consents and defaults into a reason.
 
-use super::super::steps::{Check, IDS, Purpose, Region, Space, Type};
+use super::super::steps::{Check, Purpose, Region, Type};
 use super::opt_outs::Evaluation;
 use super::view::View;
 use super::{Kind, Model, Statement, Token};
@@ -17,13 +17,6 @@ impl Model {
 
     pub fn opt_ins_from_accounts(&self, check: &Check) -> usize {
         self.count(check, Kind::AccountOptIn)
-    }
-
-    /// Counts the opt-ins of rule 5 whose accounts are linked to their holders in a namespace.
-    pub fn linked_opt_ins_from_accounts(&self, space: Space) -> usize {
-        let view = self.view(space, &[]);
-        let statements = IDS.into_iter().flat_map(|id| view.statements(view.token(id)));
-        statements.filter(|one| one.kind == Kind::AccountOptIn).count()
     }
 
     fn count(&self, check: &Check, kind: Kind) -> usize {

@@ -1,6 +1,7 @@
 //! "Undoing an import", and "Import a list again" in `docs/guides/import-and-scrub.md`.
 
 use super::super::steps::{Action, Ago, List, Outcome, Purpose, Space};
+use super::links::Link;
 use super::{Kind, Model, Request, Statement};
 use crate::limits::MAX_CONTRIBUTIONS;
 
@@ -181,11 +182,24 @@ impl Model {
             import.is_undone = true;
         }
         let is_undone = |imports: Imports| imports.are_undone(&self.imports);
-        self.links.retain(|link| !link.imports.is_some_and(is_undone));
+        let removed = self.links.extract_if(.., |link| link.imports.is_some_and(is_undone));
+        let removed: Vec<_> = removed.collect();
         for entry in &mut self.entries {
             entry.rows.retain(|row| !is_undone(row.imports));
             entry.update();
         }
         self.entries.retain(|entry| !entry.rows.is_empty());
+        // Rule 5 ends with the last link.
+        let mut statements = std::mem::take(&mut self.statements);
+        statements.retain(|one| {
+            let (Kind::AccountOptIn, Some(account)) = (one.kind, one.author) else { return true };
+            let ends = [one.holder, account].map(|end| self.resolve(end));
+            let joins = |link: &Link| {
+                self.root(link.space()) == self.root(one.space)
+                    && link.ends.iter().all(|end| ends.contains(&self.resolve(*end)))
+            };
+            !removed.iter().any(joins) || self.links.iter().any(joins)
+        });
+        self.statements = statements;
     }
 }

@@ -1,6 +1,6 @@
 //! Rules 2 and 3: the people, the attached identifiers and the statements that a namespace sees.
 
-use super::super::steps::{Id, SPACES, Space, Type};
+use super::super::steps::{Check, Id, SPACES, Space, Type};
 use super::links::Link;
 use super::{Kind, Model, Statement, Token};
 use crate::Mark;
@@ -66,6 +66,12 @@ impl Model {
         linked.dedup();
         view.crowds = linked.into_iter().filter(|token| view.has_too_many_links(*token)).collect();
         view
+    }
+
+    /// Counts the family's opt-ins of rule 5 whose links a check can see.
+    pub fn linked_opt_ins_from_accounts(&self, check: &Check) -> usize {
+        let all = self.view(check.space, &check.ids).statements;
+        all.iter().filter(|(_, one)| one.kind == Kind::AccountOptIn).count()
     }
 
     pub fn is_crowd_anywhere(&self, id: Id) -> bool {
