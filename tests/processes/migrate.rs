@@ -221,6 +221,25 @@ async fn default_does_not_agree_with_an_opt_out() {
 }
 
 #[tokio::test]
+async fn consent_is_not_superseded_by_a_bounce_or_by_another_user_of_a_number() {
+    let test = Fixture::start().await;
+    for name in ["ada", "bob"] {
+        let email = format!("{name}@example.com");
+        let link = ["identifiers", "link", "--email", &email, "--phone", "+12025550142"];
+        expect(&test.node.run(&link), 0);
+    }
+    test.run("opt-out --email ada@example.com", 0);
+    test.read("import --bounces --list bounces", "email\neve@example.com", 0);
+    let consents = "email,at,source
+        ada@example.com,2024-06-01T10:00:00Z,form
+        bob@example.com,2024-06-01T10:00:00Z,form
+        eve@example.com,2024-06-01T10:00:00Z,form";
+    assert_contains(&test.read(LOAD, consents, 0), &["2 recorded", "1 superseded"]);
+    test.check("bob", 0);
+    assert_eq!(test.check("eve", 3)["reason"], "BOUNCED");
+}
+
+#[tokio::test]
 async fn bounce_agrees_only_with_a_bounce() {
     let test = Fixture::start().await;
     let file = |status: &str| {

@@ -199,7 +199,7 @@ impl Comparison {
         let all = self.lookup.preferences(checked).await?;
         checked.is_bounce = all.iter().any(|one| one.bounce && one.event_id == checked.event_id);
         let purpose = &self.lookup.template.purpose;
-        let opt_out = all.iter().find(|one| !one.bounce && checked.is_denied_by(one, purpose));
+        let opt_out = all.iter().find(|one| checked.is_denied_by(one, purpose));
         if let Some(opt_out) = opt_out
             && (checked.is_bounce || checked.reason == Reason::ConsentEnded)
         {

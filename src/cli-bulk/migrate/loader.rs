@@ -111,7 +111,12 @@ impl Loader {
             is_known &= preferences.iter().any(|one| {
                 one.change() == Change::OptIn && one.purpose == *purpose && is_current(one)
             });
-            for opt_out in preferences.iter().filter(|one| checked.is_denied_by(one, purpose)) {
+            let opt_outs = preferences.iter().filter(|one| checked.is_denied_by(one, purpose));
+            if opt_outs.clone().any(|one| one.inherited) && self.lookup.is_inferred(checked).await?
+            {
+                continue;
+            }
+            for opt_out in opt_outs {
                 if is_current(opt_out) {
                     let finding = Outcome::Superseded.because("OPTED_OUT_SINCE", describe(opt_out));
                     return Ok(Effect::None(finding));

@@ -6,7 +6,7 @@ use refrain_base::purpose_tree::is_within;
 use refrain_client::{Client, Error};
 use refrain_lists::{migration::Row, partition::is_row_error};
 use refrain_proto::v1::{
-    Change, CheckRequest, GetPreferencesRequest, Identifier, Preference, Reason,
+    Change, CheckRequest, Explanation, GetPreferencesRequest, Identifier, Preference, Reason,
 };
 use tokio::sync::Semaphore;
 
@@ -50,6 +50,7 @@ impl Checked {
         self.may_be_opted_out()
             && preference.change() == Change::OptOut
             && !preference.unconfirmed
+            && !preference.bounce
             && covers
     }
 }
@@ -118,11 +119,22 @@ impl Lookup {
 
     /// Returns the sentences that explain the decision about an identifier.
     pub async fn explain(&self, checked: &Checked) -> Result<String, Error> {
+        Ok(self.explanation(checked).await?.sentences.join(" "))
+    }
+
+    /// Returns whether only other people's opt-outs deny an identifier. Any consent ends that.
+    pub async fn is_inferred(&self, checked: &Checked) -> Result<bool, Error> {
+        let Explanation { statement, other_denials, .. } = self.explanation(checked).await?;
+        Ok(statement.is_some_and(|one| one.inferred)
+            && other_denials.iter().all(|one| one.inferred))
+    }
+
+    async fn explanation(&self, checked: &Checked) -> Result<Explanation, Error> {
         let identifiers = vec![checked.identifier.clone()];
         let request = CheckRequest { identifiers, ..self.template.clone() };
         let _permit = self.reads.acquire().await;
         let response = within_rate_limit(|| self.client.explain(request.clone())).await?;
-        Ok(response.explanation.unwrap_or_default().sentences.join(" "))
+        Ok(response.explanation.unwrap_or_default())
     }
 
     /// Returns the preferences of an identifier, or none if a default decided its check.

@@ -99,7 +99,8 @@ impl State {
                     || choice.kind != ChoiceKind::OptOut
                     || holder == denied && (choice.author == Author::Anonymous || !names_person)
                     || !names_person && web.people.users(denied).len() == 1;
-                if is_own && self.is_unseen(choice, seen) {
+                // A bounce is not a wish. It outranks an older opt-in, which still ends opt-outs.
+                if is_own && choice.kind != ChoiceKind::Bounce && self.is_unseen(choice, seen) {
                     return Err(Rejection::OptedOutSince);
                 }
                 if needs_expressed_at && (is_own || holder == denied) {

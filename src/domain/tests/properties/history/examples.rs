@@ -234,6 +234,18 @@ fn first_bounce_counts_from_its_import_and_its_repeats_do_not() {
 }
 
 #[test]
+fn consent_from_before_a_bounce_revokes_an_earlier_opt_out() {
+    let history = [
+        ByValue(Shop, vec![Email, Account], DatedOptOut(Mail, Ago(30))),
+        ByValue(Shop, vec![Email], Import(Bounces, Mail, None)),
+        ByValue(Shop, vec![Email, Account], OptIn(Mail, BACKDATED)),
+        ByValue(Shop, vec![WorkEmail, Account], Link),
+    ];
+    assert_mail(&history, Shop, &[Email], Reason::Bounced);
+    assert_mail(&history, Shop, &[WorkEmail], DefaultAllow);
+}
+
+#[test]
 fn unsubscribe_spares_subscribed_colleague_with_same_number() {
     let history = [
         ByValue(Shop, vec![Email, Account, Phone], OptIn(Mail, PLAIN)),

@@ -217,7 +217,7 @@ fn only_account(mut tokens: Vec<Token>) -> Option<Token> {
 }
 
 impl View<'_> {
-    /// Rule 1: returns whether the person's own opt-out, erasure or bounce outranks an opt-in.
+    /// Rule 1: returns whether the person's own opt-out or erasure outranks an opt-in.
     fn has_opted_out_since(&self, request: Request, purpose: Purpose, at: u64) -> bool {
         let tokens: Vec<_> = request.ids.iter().map(|id| self.token(*id)).collect();
         let names_person = tokens.iter().any(|token| self.is_personal(*token));
@@ -233,7 +233,7 @@ impl View<'_> {
                     found.extend([alone.of_users(token), alone.of_neighbors(token)].concat());
                 }
             }
-            found.iter().any(|denial| denial.at >= at)
+            found.iter().any(|denial| denial.at >= at && !denial.kind.is_bounce())
         })
     }
 
