@@ -223,18 +223,22 @@ async fn default_does_not_agree_with_an_opt_out() {
 #[tokio::test]
 async fn consent_is_not_superseded_by_a_bounce_or_by_another_user_of_a_number() {
     let test = Fixture::start().await;
-    for name in ["ada", "bob"] {
+    for name in ["ada", "bob", "kim"] {
         let email = format!("{name}@example.com");
         let link = ["identifiers", "link", "--email", &email, "--phone", "+12025550142"];
         expect(&test.node.run(&link), 0);
     }
+    test.run("opt-out --email kim@example.com --said-at 2024-01-01", 0);
     test.run("opt-out --email ada@example.com", 0);
     test.read("import --bounces --list bounces", "email\neve@example.com", 0);
     let consents = "email,at,source
         ada@example.com,2024-06-01T10:00:00Z,form
         bob@example.com,2024-06-01T10:00:00Z,form
-        eve@example.com,2024-06-01T10:00:00Z,form";
-    assert_contains(&test.read(LOAD, consents, 0), &["2 recorded", "1 superseded"]);
+        eve@example.com,2024-06-01T10:00:00Z,form
+        kim@example.com,2024-06-01T10:00:00Z,form";
+    let report = test.read(LOAD, consents, 0);
+    // Kim's older opt-out had also denied Bob, so both are in the file that restores it.
+    assert_contains(&report, &["1 recorded", "2 resubscribed", "line 2: superseded"]);
     test.check("bob", 0);
     assert_eq!(test.check("eve", 3)["reason"], "BOUNCED");
 }

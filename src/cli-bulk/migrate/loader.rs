@@ -111,17 +111,13 @@ impl Loader {
             is_known &= preferences.iter().any(|one| {
                 one.change() == Change::OptIn && one.purpose == *purpose && is_current(one)
             });
-            let opt_outs = preferences.iter().filter(|one| checked.is_denied_by(one, purpose));
-            if opt_outs.clone().any(|one| one.inherited) && self.lookup.is_inferred(checked).await?
-            {
-                continue;
-            }
-            for opt_out in opt_outs {
-                if is_current(opt_out) {
+            for opt_out in preferences.iter().filter(|one| checked.is_denied_by(one, purpose)) {
+                if !is_current(opt_out) {
+                    revoked.push((checked.identifier.clone(), describe(opt_out)));
+                } else if !(opt_out.inherited && self.lookup.is_inferred(checked).await?) {
                     let finding = Outcome::Superseded.because("OPTED_OUT_SINCE", describe(opt_out));
                     return Ok(Effect::None(finding));
                 }
-                revoked.push((checked.identifier.clone(), describe(opt_out)));
             }
         }
         revoked.dedup();

@@ -122,11 +122,9 @@ impl Lookup {
         Ok(self.explanation(checked).await?.sentences.join(" "))
     }
 
-    /// Returns whether only other people's opt-outs deny an identifier. Any consent ends that.
+    /// Returns whether the deciding opt-out is another person's, which no consent has to outrank.
     pub async fn is_inferred(&self, checked: &Checked) -> Result<bool, Error> {
-        let Explanation { statement, other_denials, .. } = self.explanation(checked).await?;
-        Ok(statement.is_some_and(|one| one.inferred)
-            && other_denials.iter().all(|one| one.inferred))
+        Ok(self.explanation(checked).await?.statement.is_some_and(|one| one.inferred))
     }
 
     async fn explanation(&self, checked: &Checked) -> Result<Explanation, Error> {
