@@ -32,12 +32,13 @@ impl Model {
     }
 
     /// Returns whether a child has shared a token with a mark or an opt-in since an earlier state.
-    /// Those then also apply to the family's links.
+    /// Those then also apply to the family's links, as the parent's mark does to the child's.
     pub fn has_shared_choice(&self, before: &Self, child: Space) -> bool {
         let has_opt_in =
             |token| before.statements.iter().any(|one| one.kind.opts_in() && one.holder == token);
         let mut shared = self.shared.difference(&before.shared).filter(|one| one.space == child);
-        shared.any(|token| self.marks.contains_key(token) || has_opt_in(*token))
+        let has_mark = |token| self.marks.contains_key(&token);
+        shared.any(|&token| has_mark(token) || has_mark(self.resolve(token)) || has_opt_in(token))
     }
 
     /// Returns the request's tokens in its namespace and, if it has values, in the children.
