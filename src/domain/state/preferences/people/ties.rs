@@ -253,8 +253,7 @@ impl State {
                 })
             };
             let find = |author| web.find(Token { bytes: author, ..token });
-            let others =
-                web.edges_of(one).filter(|e| !e.is_imported && !self.is_within(e.namespace, id));
+            let others = web.edges_of(one).filter(|edge| !self.is_within(edge.namespace, id));
             let still_linked: Vec<_> = others.map(|edge| web.find(edge.to.token)).collect();
             let keys: Vec<_> =
                 self.records.ties_of(token).into_iter().map(|(key, _)| key).collect();

@@ -419,3 +419,14 @@ fn child_learns_that_an_account_has_spoken_in_the_parent_behind_a_notice() {
         ByValue(Brand, vec![Loyalty], OptIn(All, PLAIN)),
     ]);
 }
+
+#[test]
+fn unlink_in_a_child_leaves_an_accounts_opt_in_for_the_parents_imported_address() {
+    let together = Unlink { keep_opt_outs: false, together: true };
+    assert_matches_model(&[
+        ByValue(Company, vec![Email, Account], Import(Crm, Marketing, None)),
+        ByValue(Brand, vec![Account, Loyalty], Link),
+        ByValue(Company, vec![Account], OptIn(Marketing, PLAIN)),
+        ByValue(Company, vec![Account, Email], together),
+    ]);
+}

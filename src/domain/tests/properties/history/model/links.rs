@@ -122,14 +122,13 @@ impl Model {
     }
 
     /// Deletes the opt-ins of authors that a namespace has separated from their holders. Rule 5
-    /// also ends in a relative, unless another request has linked the two.
+    /// also ends in a relative, unless another namespace has linked the two.
     pub(super) fn cut_authors(&mut self, within: Space, is_cut: impl Fn([Token; 2]) -> bool) {
         let mut statements = std::mem::take(&mut self.statements);
         statements.retain(|one| {
             let Some(author) = one.author else { return true };
             let ends = [one.holder, author].map(|end| self.resolve(end));
-            let mut links = self.links.iter().filter(|link| link.imports.is_none());
-            let is_linked = links.any(|link| {
+            let is_linked = self.links.iter().any(|link| {
                 !self.is_within(link.space(), within)
                     && link.ends.iter().all(|end| ends.contains(&self.resolve(*end)))
             });
