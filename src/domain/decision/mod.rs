@@ -287,7 +287,7 @@ impl<'a> Check<'a> {
     }
 
     /// Returns the named identifiers, without the declared placeholders beside a real address.
-    fn identifiers(self, purpose: PurposeId) -> impl Iterator<Item = Id> + Clone {
+    pub fn identifiers(self, purpose: PurposeId) -> impl Iterator<Item = Id> + Clone {
         let is_declared = move |id: Id| {
             self.people[id].role == Role::Placeholder
                 && self.people[id].identifier_type != IdentifierType::PLACEHOLDER

@@ -226,3 +226,18 @@ fn remedy_ends_an_override_although_an_older_consent_has_expired() {
         Check { space: Company, ids: vec![Email], purpose: Purpose::Marketing, region: None };
     assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::Consent));
 }
+
+#[test]
+fn default_allow_is_not_explained_by_the_region_of_an_ignored_placeholder() {
+    let cluster = cluster_after(&[
+        Step::ByValue(Shop, vec![Account], Action::Mark(Mark::Placeholder)),
+        Step::ByValue(
+            Shop,
+            vec![Account],
+            Action::OptOut(Purpose::Sms, Some(steps::Region::Germany)),
+        ),
+    ]);
+    let (ids, region) = (vec![Account, Phone], Some(steps::Region::Texas));
+    let check = Check { space: Shop, ids, purpose: Purpose::Sms, region };
+    assert_eq!(verify(&cluster, &cluster.query(&check)), Ok(Rule::RegionalAllow));
+}

@@ -114,7 +114,7 @@ impl Subject<'_> {
                 (self.default_rule(evaluation, id, &mut explanation), id, None)
             }
             Finding::DefaultAllow => {
-                let id = web.named[0];
+                let id = check.identifiers(purpose).next().unwrap_or(web.named[0]);
                 (self.default_rule(evaluation, id, &mut explanation), id, None)
             }
         };
