@@ -162,10 +162,12 @@ impl Apply<'_> {
             if has_link && state.is_within(id, within) {
                 let own = all.iter().filter(|one| state.is_within(id, one.namespace));
                 let tokens = own.map(|one| one.subject.without_parent());
-                // An account's opt-in can be stored here although a relative has the link.
+                // An account's opt-in can be stored here although a relative has the link. It
+                // outlasts a split only if the event names both the account and the address.
                 let is_stored = |one: &SubjectToken| {
                     state.has_links_in(id, one.token)
                         || state.records.tied(&Key::new(id, one.token)).is_some()
+                        || derivation.is_some() && state.last_revision_at(id, &one.token) > 0
                 };
                 let tokens = tokens.filter(is_stored).collect();
                 self.record_unlinked(id, tokens, derivation, None)?;

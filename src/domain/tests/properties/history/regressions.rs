@@ -430,3 +430,14 @@ fn unlink_in_a_child_leaves_an_accounts_opt_in_for_the_parents_imported_address(
         ByValue(Company, vec![Account, Email], together),
     ]);
 }
+
+#[test]
+fn staying_together_keeps_an_accounts_opt_in_in_a_child_without_their_link() {
+    let together = Unlink { keep_opt_outs: false, together: true };
+    assert_matches_model(&[
+        ByValue(Company, vec![OtherAccount, Email], Link),
+        ByValue(Brand, vec![OtherAccount], OptIn(Mail, PLAIN)),
+        ByValue(Brand, vec![Loyalty, Email], Link),
+        ByValue(Company, vec![Email, OtherAccount], together),
+    ]);
+}
