@@ -33,7 +33,7 @@ pub struct Rewind {
     original: Option<State>,
     /// Revision of the restore point.
     until: Revision,
-    /// Subjects for which an opt-in or a region was recorded after the restore point.
+    /// Subjects whose consents or region have changed since the restore point.
     changed: BTreeSet<(Namespace, SubjectToken)>,
     /// Events that have been applied to `restored` but not yet returned to the caller.
     events: Vec<Event>,
@@ -80,6 +80,9 @@ impl Rewind {
             original.fold_from_backup(&event)?;
             if !event.tokens.is_empty() || event.kind == EventKind::Linked {
                 self.replay_subject(event)?;
+            } else if let (Detail::Unlinked(tokens), Some(name)) = (&event.detail, &event.namespace)
+            {
+                self.changed.extend(self.restored.spoken_for_around(name, tokens));
             } else if event.kind == EventKind::TimeReset {
                 self.append(event)?;
             } else if let Some(detail) = self.restored.restrictive_part(&event)? {

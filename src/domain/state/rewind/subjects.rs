@@ -210,8 +210,11 @@ impl Rewind {
             self.append_keeping(namespace, &[subjects.to_vec()], event)?;
         }
         for (location, moment) in expected {
+            // A notice cannot stand in for a kept opt-out, which reaches other identifiers.
+            let is_kept = event.derivation == Some(Derivation::Kept)
+                && self.restored.supports(Feature::LatestWish);
             let restored = self.restored.opt_out_at(location);
-            if restored.is_none_or(|record| record.recency() < moment) {
+            if restored.is_none_or(|one| one.recency() < moment || is_kept && one.is_notice()) {
                 renew(self, location, moment.0, (event.id, event.received_at))?;
             }
         }

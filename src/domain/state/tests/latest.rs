@@ -167,6 +167,24 @@ fn restore_to_before_the_upgrade_converts_orphaned_copy() {
 }
 
 #[test]
+fn restore_to_before_an_unlink_does_not_revive_an_accounts_opt_in_for_the_address() {
+    for (name, unlinked) in [("solo", "ada"), ("solo", "ada@"), ("a", "ada")] {
+        let mut family = Family::new();
+        family.out(name, "ada@");
+        assert!(family.link(name, "ada ada@"));
+        family.opt_in(name, "ada", 0);
+        assert!(family.allows(name, "ada@", EMAIL));
+        let until = family.0.events.len();
+        family.unlink(name, unlinked, false);
+        assert!(!family.allows(name, "ada@", EMAIL));
+        let (mut state, _) = rewound(&family.0, until).unwrap();
+        state.restart_notice_scan();
+        let verdict = decide(&state, name, &family.tokens(name, "ada@"), EMAIL);
+        assert_eq!(verdict.unwrap().decision, Decision::Deny, "{name} {unlinked}");
+    }
+}
+
+#[test]
 fn restore_that_forgets_later_events_keeps_opt_out_of_erased_identifier() {
     let mut cluster = StateHarness::new();
     cluster.opt_out(&[1, 2], &["analytics"]).unwrap();

@@ -121,6 +121,49 @@ fn is_restricted(history: &[Step], later: &[Step], (namespace, person, purpose, 
     })
 }
 
+/// Restores the state after `cut` steps, which must deny what the original denied then or at the
+/// end, and nothing unrelated.
+fn replays_only_restrictions(history: &[Step], cut: usize) -> Result<(), TestCaseError> {
+    let (earlier, later) = history.split_at(cut);
+    let mut company = Company::at_level(FEATURE_LEVEL);
+    for step in earlier {
+        company.play(step);
+    }
+    let (then, until) = (company.driven.clone(), company.driven.events.len());
+    for step in later {
+        company.play(step);
+    }
+    let now = company.driven.now;
+    let state = rewind(&company.driven, until).unwrap();
+    let restored = verdicts(&state, now);
+    let denied = |verdicts: &BTreeMap<Check, Verdict>, check| {
+        verdicts.get(check).is_some_and(|verdict| verdict.decision == Decision::Deny)
+    };
+    let (then, then_aged) = (verdicts(&then.state, then.now), verdicts(&then.state, now));
+    let latest = verdicts(&company.driven.state, now);
+    // A restore keeps the shared tokens, through which an earlier opt-in can end a denial.
+    let mut shared = newly_shared(&company.driven.events, until);
+    shared.retain(|person| {
+        earlier.iter().any(
+            |step| matches!(step, Step::OptIn { target, .. } if target.people.contains(person)),
+        )
+    });
+    let may_end: Vec<_> = shared.iter().flat_map(|one| named_with(history, *one)).collect();
+    for (check, verdict) in &restored {
+        if denied(&then, check) && !may_end.contains(&check.1) || denied(&latest, check) {
+            prop_assert_eq!(verdict.decision, Decision::Deny, "{:?}", check);
+        } else if then.contains_key(check)
+            && !denied(&then, check)
+            && !denied(&then_aged, check)
+            && !is_restricted(history, later, *check)
+        {
+            prop_assert_eq!(verdict.decision, Decision::Allow, "{:?}", check);
+        }
+    }
+    prop_assert!(then.keys().all(|check| restored.contains_key(check)));
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(super::cases(256))]
 
@@ -131,40 +174,7 @@ proptest! {
 
     #[test]
     fn point_in_time_restore_replays_only_restrictions(history in histories(), cut: Index) {
-        let (earlier, later) = history.split_at(cut.index(history.len()));
-        let mut company = Company::at_level(FEATURE_LEVEL);
-        for step in earlier {
-            company.play(step);
-        }
-        let (then, until) = (company.driven.clone(), company.driven.events.len());
-        for step in later {
-            company.play(step);
-        }
-        let now = company.driven.now;
-        let state = rewind(&company.driven, until).unwrap();
-        let restored = verdicts(&state, now);
-        let denied = |verdicts: &BTreeMap<Check, Verdict>, check|
-            verdicts.get(check).is_some_and(|verdict| verdict.decision == Decision::Deny);
-        let (then, then_aged) = (verdicts(&then.state, then.now), verdicts(&then.state, now));
-        let latest = verdicts(&company.driven.state, now);
-        // A restore keeps the shared tokens, through which an earlier opt-in can end a denial.
-        let mut shared = newly_shared(&company.driven.events, until);
-        shared.retain(|person| earlier.iter().any(|step| {
-            matches!(step, Step::OptIn { target, .. } if target.people.contains(person))
-        }));
-        let may_end: Vec<_> = shared.iter().flat_map(|one| named_with(&history, *one)).collect();
-        for (check, verdict) in &restored {
-            if denied(&then, check) && !may_end.contains(&check.1) || denied(&latest, check) {
-                prop_assert_eq!(verdict.decision, Decision::Deny, "{:?}", check);
-            } else if then.contains_key(check)
-                && !denied(&then, check)
-                && !denied(&then_aged, check)
-                && !is_restricted(&history, later, *check)
-            {
-                prop_assert_eq!(verdict.decision, Decision::Allow, "{:?}", check);
-            }
-        }
-        prop_assert!(then.keys().all(|check| restored.contains_key(check)));
+        replays_only_restrictions(&history, cut.index(history.len()))?;
     }
 
     #[test]
@@ -220,5 +230,27 @@ fn restore_keeps_repeated_opt_out_from_level_9() {
     for history in [in_child_namespace, linked_later, backdated] {
         assert!(restore_matches(&history, 0, 8).is_err(), "{history:?}");
         restore_matches(&history, 0, FEATURE_LEVEL).unwrap();
+    }
+}
+
+#[test]
+fn point_in_time_restore_replays_what_a_departure_has_kept() {
+    let target =
+        |namespace, people: &[u8]| Target { namespace, people: people.to_vec(), by_value: false };
+    let history = [
+        Step::OptOut(target("co", &[1]), "marketing", None),
+        Step::OptIn {
+            target: target("co", &[2]),
+            purpose: "marketing",
+            region: None,
+            valid_for_days: 0,
+            backdated_ms: None,
+            unconfirmed: false,
+        },
+        Step::Link(target("b1", &[1, 2])),
+        Step::Parent("b1", "-"),
+    ];
+    for cut in 0..history.len() {
+        replays_only_restrictions(&history, cut).unwrap();
     }
 }

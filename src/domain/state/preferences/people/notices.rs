@@ -39,7 +39,7 @@ struct Due {
 impl State {
     /// Calls `visit` for each identifier in a namespace that a change around `starts` can affect,
     /// with a web that has everything for a check of it.
-    pub(super) fn for_each_affected(
+    pub fn for_each_affected(
         &self,
         id: NamespaceId,
         starts: &Starts,

@@ -1,14 +1,14 @@
 //! Stores whose an opt-in is, and lets an account speak for its owner (rule 5).
 
 use super::fold::Update;
-use crate::decision::{Id, Kind, Role};
+use crate::decision::{Choice, Id, Kind, Role};
 use crate::state::preferences::people::search::Depth;
 use crate::state::preferences::people::web::{Edge, Web};
 use crate::state::preferences::store::record::Companions;
 use crate::state::preferences::store::records::{Consent, SubjectRecords, Tied};
 use crate::state::preferences::{Key, Statement};
 use crate::state::{State, registry::NamespaceId};
-use crate::{Event, Rejection, SubjectToken, Token, limits};
+use crate::{Event, Namespace, Rejection, SubjectToken, Token, limits};
 
 impl State {
     /// Runs after an event's opt-ins and links have been stored.
@@ -120,6 +120,25 @@ impl State {
                 }
             }
         }
+    }
+
+    /// Returns the tokens around some identifiers for which an account has opted in.
+    pub fn spoken_for_around(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+    ) -> Vec<(Namespace, SubjectToken)> {
+        let mut all = Vec::new();
+        let Ok(home) = self.namespaces.id(namespace) else { return all };
+        for id in self.family(home) {
+            self.for_each_affected(id, &vec![(home, tokens.to_vec())], |web, one| {
+                if web.people[one].choices.iter().any(Choice::is_from_account) {
+                    let token = web.tokens(self, one).into_iter().next();
+                    all.extend(self.namespaces.name(id).cloned().zip(token));
+                }
+            });
+        }
+        all
     }
 
     fn awaits_confirmation(
