@@ -6,6 +6,7 @@
 //! the level.
 
 mod accounts;
+mod bounces;
 mod change;
 mod commands;
 pub mod copies;

@@ -37,7 +37,7 @@ pub struct ListRow<'a> {
 }
 
 impl<'a> ListRow<'a> {
-    fn entry(&self, purpose: PurposeId) -> Selector {
+    pub(crate) fn entry(&self, purpose: PurposeId) -> Selector {
         Selector::entry(purpose, self.is_bounce)
     }
 
@@ -198,23 +198,6 @@ impl Apply<'_> {
                 .max()
         };
         row.purposes.iter().filter_map(for_purpose).max()
-    }
-
-    /// Below feature level 20, an address's first bounce repeats its opt-out in the same list,
-    /// because earlier imports stored bounces as opt-outs.
-    fn may_repeat_opt_out(&self, row: &ListRow<'_>) -> bool {
-        row.is_bounce && !self.state.supports(Feature::LatestWish)
-    }
-
-    /// Returns the date of the opt-out that an address's first bounce repeats.
-    fn listed_before_bounce(&self, row: &ListRow<'_>) -> Option<Millis> {
-        let entries = self.state.records.get(&Key::new(row.partition, row.tokens.first()?.token));
-        let dates =
-            row.purposes.iter().map(|purpose| match entries.selected(row.entry(*purpose)) {
-                Some(_) => None,
-                None => entries.at(*purpose).map(Statement::stated_at),
-            });
-        dates.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
     /// Returns the time of a row that is dated `at`. A row that may be new also outranks the
