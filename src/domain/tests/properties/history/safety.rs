@@ -124,6 +124,20 @@ fn first_sharing_applies_the_parents_mark() {
     assert_eq!(keeps_denials(Cluster::at_level(FEATURE_LEVEL), &history), Ok(()));
 }
 
+#[test]
+fn first_sharing_applies_the_parents_mark_in_the_parent() {
+    let placeholder = Action::Mark(crate::Mark::Placeholder);
+    let history = [
+        Step::ByValue(Space::Shop, vec![Id::Email, Id::Account], Action::Link),
+        Step::ByValue(Space::Shop, vec![Id::Email], Action::Signal),
+        Step::ByToken(Space::Company, vec![Id::Email], placeholder),
+        Step::Attach(Space::Shop),
+        Step::ByValue(Space::Shop, vec![Id::Account], Action::OptOut(Purpose::Mail, None)),
+        Step::ByToken(Space::Shop, vec![Id::Email], Action::OptOut(Purpose::Mail, None)),
+    ];
+    assert_eq!(keeps_denials(Cluster::at_level(FEATURE_LEVEL), &history), Ok(()));
+}
+
 /// Returns steps that share two identifiers' tokens and digits, which no removal takes back.
 fn introduce(space: Space, ids: [Id; 2]) -> Vec<Step> {
     let links = ids.map(|id| Step::ByValue(space, vec![id, Id::Stranger], Action::Link));

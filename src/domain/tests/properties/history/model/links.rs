@@ -31,14 +31,16 @@ impl Model {
             || self.links.iter().any(|new| before.links.iter().all(|old| old.ends != new.ends))
     }
 
-    /// Returns whether a child has shared a token with a mark or an opt-in since an earlier state.
-    /// Those then also apply to the family's links, as the parent's mark does to the child's.
-    pub fn has_shared_choice(&self, before: &Self, child: Space) -> bool {
+    /// Returns whether a namespace has shared a token with its own mark or opt-in since an earlier
+    /// state, or any child of its family a token that the parent has marked.
+    pub fn has_shared_choice(&self, before: &Self, space: Space) -> bool {
         let has_opt_in =
             |token| before.statements.iter().any(|one| one.kind.opts_in() && one.holder == token);
-        let mut shared = self.shared.difference(&before.shared).filter(|one| one.space == child);
         let has_mark = |token| self.marks.contains_key(&token);
-        shared.any(|&token| has_mark(token) || has_mark(self.resolve(token)) || has_opt_in(token))
+        self.shared.difference(&before.shared).any(|&token| {
+            token.space == space && (has_mark(token) || has_opt_in(token))
+                || self.root(token.space) == self.root(space) && has_mark(self.resolve(token))
+        })
     }
 
     /// Returns the request's tokens in its namespace and, if it has values, in the children.
