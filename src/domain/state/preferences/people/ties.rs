@@ -260,11 +260,14 @@ impl State {
             for key in keys {
                 let is_own = self.is_within(key.namespace(), id);
                 // An account may have spoken in a relative through this namespace's link.
-                let ends = |one: &Consent| {
-                    find(one.author).is_some()
-                        && is_cut(one.author)
-                        && (is_own
-                            || one.is_from_account && !still_linked.contains(&find(one.author)))
+                let ends = |consent: &Consent| match find(consent.author) {
+                    // A departure has suspended it.
+                    None => consent.is_from_account && is_named(one) && is_own,
+                    author => {
+                        is_cut(consent.author)
+                            && (is_own
+                                || consent.is_from_account && !still_linked.contains(&author))
+                    }
                 };
                 self.records.update_tied(key, |tied| tied.retain_consents(|one| !ends(one)));
                 if self.namespaces.owner(key.namespace()) == id

@@ -441,3 +441,17 @@ fn staying_together_keeps_an_accounts_opt_in_in_a_child_without_their_link() {
         ByValue(Company, vec![Email, OtherAccount], together),
     ]);
 }
+
+#[test]
+fn unlink_ends_an_accounts_opt_in_that_a_departure_has_suspended() {
+    assert_matches_model(&[
+        Attach(Shop),
+        ByValue(Brand, vec![Email], OptOut(Mail, None)),
+        ByValue(Shop, vec![Email, Account], Link),
+        ByValue(Brand, vec![Account], OptIn(Mail, PLAIN)),
+        Detach(Brand),
+        ByValue(Brand, vec![Loyalty, Email], Link),
+        ByValue(Brand, vec![Email], Unlink { keep_opt_outs: false, together: false }),
+        ByValue(Brand, vec![Email, Account], Link),
+    ]);
+}
