@@ -98,6 +98,8 @@ impl State {
                 after.web_around(namespace, &vec![(namespace, vec![token.clone()])], Depth::Stored);
             let mut kept: Vec<Source> = Vec::new();
             for &(purpose, lost) in &*earlier {
+                let copies = earlier.iter().filter(|(of, one)| (*of, one.at) == (purpose, lost.at));
+                let copies: Vec<_> = copies.map(|(_, one)| *one).collect();
                 for part in self.wholly_denied(before, lost, purpose, &purposes) {
                     let new = self.kept_from(before, namespace, lost, part);
                     let is_kept = kept.iter().any(|one| {
@@ -108,7 +110,7 @@ impl State {
                                 && is_related(purpose, lost)
                                 && self.registry.also_denied_by(part).iter().any(covers)
                     });
-                    if !is_kept && !after.still_has(&now, lost, &new) {
+                    if !is_kept && !after.still_has(&now, lost, &copies, &new) {
                         kept.push(new);
                     }
                 }
@@ -121,17 +123,16 @@ impl State {
     }
 
     /// Returns whether the web's token is still denied by `lost`, or has a newer opt-out that makes
-    /// its replacement needless.
-    fn still_has(&self, web: &Web, lost: &Choice, new: &Source) -> bool {
+    /// its replacement needless. `copies` are the earlier denials with the date of `lost`.
+    fn still_has(&self, web: &Web, lost: &Choice, copies: &[&Choice], new: &Source) -> bool {
         let check = web.check(self, &web.named, self.log_time);
         opt_outs(check, new.topic.purpose).into_iter().any(|one| {
             if one.kind == ChoiceKind::Erasure {
                 return one.at == lost.at;
             }
             // A relative may just have kept a newer one in its place.
-            if (one.key, one.record.selector()) == (lost.key, lost.record.selector())
-                && one.at >= lost.at
-            {
+            let place = |of: &Choice| (of.key, of.record.selector());
+            if one.at >= lost.at && copies.iter().any(|copy| place(copy) == place(one)) {
                 return true;
             }
             let is_own = self.namespaces.list_info(one.key.namespace()).is_none()

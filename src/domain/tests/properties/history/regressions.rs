@@ -455,3 +455,18 @@ fn unlink_ends_an_accounts_opt_in_that_a_departure_has_suspended() {
         ByValue(Brand, vec![Email, Account], Link),
     ]);
 }
+
+#[test]
+fn device_keeps_nothing_whose_copy_the_parent_has_replaced_with_a_newer_kept_opt_out() {
+    let unlink = Unlink { keep_opt_outs: true, together: false };
+    assert_matches_model(&[
+        ByValue(Company, vec![Loyalty], OptOut(Mail, None)),
+        ByValue(Brand, vec![Loyalty, Email], Link),
+        ByValue(Brand, vec![Email], unlink),
+        ByValue(Brand, vec![Device, Email, Loyalty], Link),
+        ByValue(Company, vec![Loyalty, Account], Link),
+        ByValue(Company, vec![Account], OptOut(Mail, None)),
+        ByValue(Brand, vec![Loyalty], unlink),
+        ByValue(Company, vec![Device], Mark(crate::Mark::Placeholder)),
+    ]);
+}
