@@ -145,6 +145,8 @@ impl Rewind {
     pub fn finish(mut self, id: EventId) -> Result<(State, Vec<Event>), Rejection> {
         if let Some(original) = self.original.take() {
             let now: Millis = original.evaluation_time(id.timestamp());
+            // An empty child may have been removed since.
+            self.changed.retain(|(namespace, _)| original.namespaces.id(namespace).is_ok());
             for (namespace, subject) in mem::take(&mut self.changed) {
                 self.merge_region(&original, &namespace, &subject, (id, now))?;
                 self.end_consents(&original, &namespace, &subject, (id, now))?;

@@ -211,7 +211,7 @@ impl Rewind {
         }
         for (location, moment) in expected {
             // A notice cannot stand in for a kept opt-out, which reaches other identifiers.
-            let is_kept = event.derivation == Some(Derivation::Kept)
+            let is_kept = matches!(event.derivation, Some(Derivation::Kept | Derivation::KeptPart))
                 && self.restored.supports(Feature::LatestWish);
             let restored = self.restored.opt_out_at(location);
             if restored.is_none_or(|one| one.recency() < moment || is_kept && one.is_notice()) {
