@@ -132,7 +132,11 @@ impl State {
             }
             // A relative may just have kept a newer one in its place.
             let place = |of: &Choice| (of.key, of.record.selector());
-            if one.at >= lost.at && copies.iter().any(|copy| place(copy) == place(one)) {
+            let replaces_copy = one.at > lost.at
+                && one.origin == lost.origin
+                && one.record.is_kept()
+                && copies.iter().any(|copy| place(copy) == place(one));
+            if replaces_copy || one.at >= lost.at && place(one) == place(lost) {
                 return true;
             }
             let is_own = self.namespaces.list_info(one.key.namespace()).is_none()

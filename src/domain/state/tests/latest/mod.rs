@@ -386,3 +386,39 @@ fn missing_consents_lists_purposes_that_only_the_old_address_has() {
     family.opt_in("solo", "new@", 0);
     assert_eq!(family.missing_consents(moved), []);
 }
+
+#[test]
+fn parents_opt_out_of_the_same_day_does_not_replace_that_of_an_erased_address() {
+    let mut family = Family::new();
+    assert!(family.link("a", "ada ada@"));
+    let expressed_at = Some(Millis(family.0.now));
+    family.0.now += DAY;
+    for (name, who) in [("a", "ada@"), ("co", "ada")] {
+        let set = SetPreference { expressed_at, ..family.request(OptOut, name, who) };
+        family.send(Body::SetPreference(set)).unwrap();
+    }
+    family.erase("a", "ada@", false).unwrap();
+    family.opt_in("co", "ada", 0);
+    assert_eq!(family.denied("ada"), "a");
+}
+
+#[test]
+fn restore_to_before_an_unlink_tolerates_a_child_that_was_removed_since() {
+    let mut family = Family::new();
+    family.0.add_namespace("empty").unwrap();
+    family.attach("empty", "solo");
+    let link = LinkIdentifiers {
+        request_id: family.0.next_request_id(),
+        namespace: ns("solo"),
+        tokens: family.tokens("solo", "ada ada@"),
+        children: Vec::new(),
+    };
+    family.send(Body::LinkIdentifiers(link)).unwrap();
+    family.opt_in("solo", "ada", 0);
+    let until = family.0.events.len();
+    family.unlink("solo", "ada", false);
+    family.attach("empty", "-");
+    let remove = RemoveNamespace { request_id: family.0.next_request_id(), namespace: ns("empty") };
+    family.send(Body::RemoveNamespace(remove)).unwrap();
+    rewound(&family.0, until).unwrap();
+}

@@ -31,8 +31,8 @@ impl Model {
             || self.links.iter().any(|new| before.links.iter().all(|old| old.ends != new.ends))
     }
 
-    /// Returns whether a namespace has shared a token with its own mark or opt-in since an earlier
-    /// state, or any child of its family a token that the parent has marked.
+    /// Returns whether a token that is newly shared since `before` brings a choice to a namespace:
+    /// the namespace's own mark or opt-in, or its parent's mark.
     pub fn has_shared_choice(&self, before: &Self, space: Space) -> bool {
         let has_opt_in =
             |token| before.statements.iter().any(|one| one.kind.opts_in() && one.holder == token);
