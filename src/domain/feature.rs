@@ -135,6 +135,10 @@ features! {
     ErasedReasons = 20,
     /// One function decides from statements and pairwise links, and no opt-out is copied.
     LatestWish = 20,
+    /// `EU` includes the territories that have their own country codes.
+    EuTerritories = 20,
+    /// An event lists the purposes that a descendant of its purposes denies.
+    RelatedDecisions = 20,
 }
 
 /// The highest feature level that this build supports.

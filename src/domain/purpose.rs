@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::ids::{Millis, Revision};
 use super::names::{IdentifierType, PurposeName};
-use super::region::Region;
+use super::region::{Atlas, Region};
 use super::rejection::Rejection;
 use super::validate::has_duplicates;
 use crate::limits;
@@ -140,14 +140,19 @@ impl Purpose {
     /// areas with different defaults, such as countries within `EU`, the strictest of those
     /// applies.
     pub fn denies(&self, region: Option<Region>) -> bool {
+        self.denies_in(Atlas::Current, region)
+    }
+
+    /// Like [`Self::denies`], at any feature level.
+    pub(crate) fn denies_in(&self, atlas: Atlas, region: Option<Region>) -> bool {
         let mut regions = self.regions.iter();
         match region {
             None | Some(Region::STRICTEST) => {
                 self.default_deny || regions.any(|(_, denies)| *denies)
             }
             Some(region) => {
-                self.enclosing_default_denies(region)
-                    || regions.any(|(listed, denies)| *denies && listed.is_within(region))
+                self.enclosing_default_denies(atlas, region)
+                    || regions.any(|(listed, denies)| *denies && atlas.is_within(*listed, region))
             }
         }
     }
@@ -155,19 +160,20 @@ impl Purpose {
     /// Returns whether the purpose is denied by default in `region`. Uses the setting of the most
     /// specific configured region that contains `region`, or the global default if there is no such
     /// region.
-    fn enclosing_default_denies(&self, region: Region) -> bool {
-        let enclosing = self.regions.iter().filter(|(listed, _)| region.is_within(*listed));
-        let smallest =
-            enclosing.reduce(|one, other| if other.0.is_within(one.0) { other } else { one });
+    fn enclosing_default_denies(&self, atlas: Atlas, region: Region) -> bool {
+        let enclosing = self.regions.iter().filter(|(listed, _)| atlas.is_within(region, *listed));
+        let smallest = enclosing
+            .reduce(|one, other| if atlas.is_within(other.0, one.0) { other } else { one });
         smallest.map_or(self.default_deny, |(_, denies)| *denies)
     }
 
     /// Tightens this purpose's defaults, so that it is denied by default in every region where
     /// `other` is denied by default.
-    pub(crate) fn tighten_defaults(&mut self, other: &Self) {
+    pub(crate) fn tighten_defaults(&mut self, atlas: Atlas, other: &Self) {
         let listed = self.regions.iter().chain(&other.regions);
         let denies = |region: Region| {
-            self.enclosing_default_denies(region) || other.enclosing_default_denies(region)
+            self.enclosing_default_denies(atlas, region)
+                || other.enclosing_default_denies(atlas, region)
         };
         let regions: BTreeMap<Region, bool> =
             listed.map(|(region, _)| (*region, denies(*region))).collect();
@@ -182,10 +188,16 @@ impl Purpose {
     /// Returns whether this purpose is allowed by default in any region where `other` is denied by
     /// default.
     pub fn allows_more_than(&self, other: &Self) -> bool {
+        self.allows_more_in(Atlas::Current, other)
+    }
+
+    /// Like [`Self::allows_more_than`], at any feature level.
+    pub(crate) fn allows_more_in(&self, atlas: Atlas, other: &Self) -> bool {
         let allows = |region: &Region| {
-            let enclosing =
-                other.enclosing_default_denies(*region) && !self.enclosing_default_denies(*region);
-            enclosing || other.denies(Some(*region)) && !self.denies(Some(*region))
+            let enclosing = other.enclosing_default_denies(atlas, *region)
+                && !self.enclosing_default_denies(atlas, *region);
+            enclosing
+                || other.denies_in(atlas, Some(*region)) && !self.denies_in(atlas, Some(*region))
         };
         (other.default_deny && !self.default_deny)
             || (other.denies(None) && !self.denies(None))

@@ -15,6 +15,9 @@ const EU: &str = "EU";
 const EU_COUNTRIES: &str =
     "AT BE BG CY CZ DE DK EE ES FI FR GR HR HU IE IT LT LU LV MT NL PL PT RO SE SI SK";
 
+/// The parts of the European Union that have their own country codes.
+const EU_TERRITORIES: &str = "AX GF GP MF MQ RE YT";
+
 /// All ISO 3166-1 alpha-2 country codes, plus `XK` for Kosovo, which has no official code.
 const COUNTRIES: &str = "AD AE AF AG AI AL AM AO AQ AR AS AT AU AW AX AZ BA BB BD BE BF BG BH BI \
      BJ BL BM BN BO BQ BR BS BT BV BW BY BZ CA CC CD CF CG CH CI CK CL CM CN CO CR CU CV CW CX CY \
@@ -78,13 +81,25 @@ impl Region {
     pub fn is_country(self) -> bool {
         self.as_str().len() == 2 && self.as_str() != EU
     }
+}
 
-    /// Returns whether this region equals `other` or is contained in it.
-    pub fn is_within(self, other: Self) -> bool {
-        let country = &self.as_str()[..2];
-        self == other
-            || country == other.as_str()
-            || (other.as_str() == EU && is_listed(country, EU_COUNTRIES))
+/// The rules by which one region is within another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Atlas {
+    Current,
+    /// Below feature level 20, `EU` has only the codes of the member states.
+    MemberStates,
+}
+
+impl Atlas {
+    /// Returns whether `inner` equals `outer` or is contained in it.
+    pub fn is_within(self, inner: Region, outer: Region) -> bool {
+        let country = &inner.as_str()[..2];
+        let is_in_eu = || {
+            is_listed(country, EU_COUNTRIES)
+                || self == Self::Current && is_listed(country, EU_TERRITORIES)
+        };
+        inner == outer || country == outer.as_str() || outer.as_str() == EU && is_in_eu()
     }
 }
 
@@ -142,7 +157,11 @@ mod tests {
             ("DE", "DE", true),
             ("DE", "FR", false),
         ] {
-            assert_eq!(region(one).is_within(region(other)), within, "{one} {other}");
+            assert_eq!(
+                Atlas::Current.is_within(region(one), region(other)),
+                within,
+                "{one} {other}"
+            );
         }
     }
 }

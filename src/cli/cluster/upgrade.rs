@@ -13,7 +13,7 @@ use serde_json::json;
 use tonic::Code;
 
 /// The changes that users notice, by the feature level that introduces them.
-const CHANGES: [(u32, &str); 8] = [
+const CHANGES: [(u32, &str); 9] = [
     (20, "a shared phone number joins no further people; those it has joined stay one person"),
     (20, "a new opt-in by account revokes an unsubscribe by address, also for a later address"),
     (20, "of two subscribed addresses with only a number in common, an unsubscribe denies one"),
@@ -22,6 +22,7 @@ const CHANGES: [(u32, &str); 8] = [
     (20, "an opt-out whose `expressed_at` is before a consent does not revoke that consent"),
     (20, "a change of the parent, the linked types or the GPC purposes takes effect at once"),
     (20, "a check reports a bounce as BOUNCED instead of OPTED_OUT"),
+    (20, "a default for EU also applies to its territories with their own codes, such as RE"),
 ];
 
 /// Enable the features of a new Refrain version

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{PurposeId, Registry};
 use crate::purpose::{EarlierText, Purpose, usual_deciding_type};
+use crate::region::Atlas;
 use crate::{IdentifierType, Millis, Principal, PurposeName, Rejection, Revision, limits};
 
 /// The effect that creating or updating a purpose would have.
@@ -55,6 +56,7 @@ impl Registry {
         &self,
         put: &Purpose,
         at: (Revision, Millis),
+        atlas: Atlas,
     ) -> Result<Option<PurposePlan>, Rejection> {
         put.validate()?;
         let current = self.get(&put.name);
@@ -70,7 +72,7 @@ impl Registry {
             regions: regions.into_iter().collect(),
             ..put.clone()
         };
-        let plan = self.plan_resolved(put, at)?;
+        let plan = self.plan_resolved(put, at, atlas)?;
         if !put.also_denied_by.is_empty()
             && let Some(plan) = &plan
         {
@@ -137,6 +139,7 @@ impl Registry {
         &self,
         put: &Purpose,
         at: (Revision, Millis),
+        atlas: Atlas,
     ) -> Result<Option<PurposePlan>, Rejection> {
         let Purpose {
             name,
@@ -159,7 +162,7 @@ impl Registry {
             return Err(Rejection::EssentialMisplaced { purpose: name.to_string() });
         }
         let Some(id) = self.id(name) else {
-            return self.plan_new(put, at).map(Some);
+            return self.plan_new(put, at, atlas).map(Some);
         };
         let Some(current) = self.purpose(id) else {
             return Ok(None);
@@ -189,7 +192,7 @@ impl Registry {
         let sets_type = sets_deciding_type(self.deciding_type(id), put);
         let is_usual = put.deciding_type == usual_deciding_type(put.name.as_str());
         Ok(Some(PurposePlan {
-            widens: allows_more(current, put) || sets_type && !is_usual,
+            widens: allows_more(current, put, atlas) || sets_type && !is_usual,
             revives_consents: false,
             sets_usual_type: sets_type && is_usual,
             purpose: Purpose {
@@ -203,7 +206,12 @@ impl Registry {
         }))
     }
 
-    fn plan_new(&self, put: &Purpose, at: (Revision, Millis)) -> Result<PurposePlan, Rejection> {
+    fn plan_new(
+        &self,
+        put: &Purpose,
+        at: (Revision, Millis),
+        atlas: Atlas,
+    ) -> Result<PurposePlan, Rejection> {
         let parent = self.parent_of(&put.name)?;
         if self.is_full() {
             return Err(Rejection::RegistryFull { what: "purposes", limit: limits::MAX_PURPOSES });
@@ -221,9 +229,9 @@ impl Registry {
         });
         Ok(PurposePlan {
             widens: put.essential
-                || self.allows_more_than_ancestor(put)
+                || self.allows_more_than_ancestor(put, atlas)
                 || sets_deciding_type(self.deciding_type(parent), put)
-                || removed.is_some_and(|previous| allows_more(&previous, put)),
+                || removed.is_some_and(|previous| allows_more(&previous, put, atlas)),
             revives_consents: false,
             sets_usual_type: false,
             purpose: Purpose {
@@ -237,13 +245,13 @@ impl Registry {
 
     /// Returns whether there is a region in which the purpose `put` would be allowed by default
     /// while one of its ancestors is denied by default.
-    fn allows_more_than_ancestor(&self, put: &Purpose) -> bool {
+    fn allows_more_than_ancestor(&self, put: &Purpose, atlas: Atlas) -> bool {
         std::iter::successors(put.name.parent(), |ancestor| {
             ancestor.rsplit_once('.').map(|(ancestor, _)| ancestor)
         })
         .filter_map(|ancestor| self.by_name.get(ancestor))
         .filter_map(|id| self.purpose(*id))
-        .any(|ancestor| !ancestor.essential && put.allows_more_than(ancestor))
+        .any(|ancestor| !ancestor.essential && put.allows_more_in(atlas, ancestor))
     }
 
     fn may_be_essential(&self, put: &Purpose) -> Result<bool, Rejection> {
@@ -278,12 +286,12 @@ fn sets_deciding_type(current: Option<&IdentifierType>, put: &Purpose) -> bool {
 }
 
 /// Returns whether replacing `current` with `put` would allow processing that is currently denied.
-fn allows_more(current: &Purpose, put: &Purpose) -> bool {
+fn allows_more(current: &Purpose, put: &Purpose, atlas: Atlas) -> bool {
     // Destructured, so that a new setting cannot escape approval.
     let Purpose {
         essential,
         also_denied_by,
-        // Compared by `allows_more_than`.
+        // Compared by `allows_more_in`.
         default_deny: _,
         regions: _,
         // Compared by `sets_deciding_type`.
@@ -304,6 +312,6 @@ fn allows_more(current: &Purpose, put: &Purpose) -> bool {
     // An essential purpose is always allowed, so no update can make it more permissive.
     !current.essential
         && (*essential
-            || put.allows_more_than(current)
+            || put.allows_more_in(atlas, current)
             || current.also_denied_by.iter().any(is_dropped))
 }

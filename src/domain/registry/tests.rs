@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::purpose::default_purposes;
+use crate::region::Atlas;
 
 fn new_purpose(name: &str) -> Purpose {
     Purpose {
@@ -33,7 +34,7 @@ fn built_in_registry() -> Registry {
 }
 
 fn reason(registry: &Registry, put: &Purpose) -> &'static str {
-    registry.plan(put, (0, Millis(0))).unwrap_err().reason()
+    registry.plan(put, (0, Millis(0)), Atlas::Current).unwrap_err().reason()
 }
 
 #[test]
@@ -61,12 +62,13 @@ fn purposes_are_sorted_by_name() {
 fn new_purpose_bumps_version_and_requires_parent() {
     let mut registry = built_in_registry();
     assert_eq!(reason(&registry, &new_purpose("a.b")), "PARENT_UNKNOWN");
-    let planned = registry.plan(&new_purpose("a"), (0, Millis(0))).unwrap().unwrap().purpose;
+    let planned =
+        registry.plan(&new_purpose("a"), (0, Millis(0)), Atlas::Current).unwrap().unwrap().purpose;
     assert_eq!(planned.schema_version, 2);
     registry.put(planned).unwrap();
     assert_eq!(registry.schema_version(), 2);
-    assert_eq!(registry.plan(&new_purpose("a"), (0, Millis(0))).unwrap(), None);
-    assert!(registry.plan(&new_purpose("a.b"), (0, Millis(0))).unwrap().is_some());
+    assert_eq!(registry.plan(&new_purpose("a"), (0, Millis(0)), Atlas::Current).unwrap(), None);
+    assert!(registry.plan(&new_purpose("a.b"), (0, Millis(0)), Atlas::Current).unwrap().is_some());
 }
 
 #[test]
@@ -75,7 +77,7 @@ fn description_change_keeps_schema_version() {
     let mut put = new_purpose("sale");
     put.description = "reworded".to_owned();
     let version = |put: &Purpose| {
-        let plan = registry.plan(put, (0, Millis(0))).unwrap().unwrap();
+        let plan = registry.plan(put, (0, Millis(0)), Atlas::Current).unwrap().unwrap();
         plan.purpose.schema_version
     };
     assert_eq!(version(&put), 0);
@@ -86,7 +88,8 @@ fn description_change_keeps_schema_version() {
 #[test]
 fn plan_flags_changes_that_allow_more() {
     let registry = built_in_registry();
-    let widens = |put: &Purpose| registry.plan(put, (0, Millis(0))).unwrap().unwrap().widens;
+    let widens =
+        |put: &Purpose| registry.plan(put, (0, Millis(0)), Atlas::Current).unwrap().unwrap().widens;
     let mut essential = new_purpose("sale");
     essential.essential = true;
     assert!(widens(&essential));
@@ -102,7 +105,7 @@ fn plan_flags_changes_that_allow_more() {
     let mut registry = registry.clone();
     let mut put = |name: &str, default_deny| {
         let purpose = Purpose { default_deny, ..new_purpose(name) };
-        let plan = registry.plan(&purpose, (0, Millis(0))).unwrap().unwrap();
+        let plan = registry.plan(&purpose, (0, Millis(0)), Atlas::Current).unwrap().unwrap();
         registry.put(plan.purpose).unwrap();
         plan.widens
     };
@@ -120,9 +123,9 @@ fn essential_purpose_requires_essential_parent() {
     put.essential = true;
     assert_eq!(reason(&registry, &put), "ESSENTIAL_MISPLACED");
     put.name = PurposeName::parse("service.more").unwrap();
-    assert!(registry.plan(&put, (0, Millis(0))).unwrap().is_some());
+    assert!(registry.plan(&put, (0, Millis(0)), Atlas::Current).unwrap().is_some());
     put.name = PurposeName::parse("more").unwrap();
-    assert!(registry.plan(&put, (0, Millis(0))).unwrap().is_some());
+    assert!(registry.plan(&put, (0, Millis(0)), Atlas::Current).unwrap().is_some());
     assert_eq!(reason(&registry, &new_purpose("service")), "ESSENTIAL_MISPLACED");
 }
 
@@ -145,7 +148,7 @@ fn denied_by(name: &str, others: &[&str]) -> Purpose {
 fn registry_with(purposes: &[Purpose]) -> Registry {
     let mut registry = built_in_registry();
     for purpose in purposes {
-        if let Some(plan) = registry.plan(purpose, (0, Millis(0))).unwrap() {
+        if let Some(plan) = registry.plan(purpose, (0, Millis(0)), Atlas::Current).unwrap() {
             registry.put(plan.purpose).unwrap();
         }
     }
@@ -201,7 +204,7 @@ fn essential_purpose_is_dropped_from_closure() {
     // An existing reference to an essential purpose remains valid, but a new one is rejected.
     let mut reworded = denied_by("analytics", &["sale"]);
     reworded.description = "Reworded.".to_owned();
-    assert!(!registry.plan(&reworded, (0, Millis(0))).unwrap().unwrap().widens);
+    assert!(!registry.plan(&reworded, (0, Millis(0)), Atlas::Current).unwrap().unwrap().widens);
     assert_eq!(reason(&registry, &denied_by("sharing", &["sale"])), "PURPOSE_ESSENTIAL");
     assert_eq!(reason(&registry, &denied_by("sharing", &["nothing"])), "PURPOSE_UNKNOWN");
 }
@@ -209,8 +212,9 @@ fn essential_purpose_is_dropped_from_closure() {
 #[test]
 fn only_removing_also_denied_by_entry_widens() {
     let registry = registry_with(&[denied_by("analytics", &["sale", "sharing"])]);
-    let plan =
-        |others: &[&str]| registry.plan(&denied_by("analytics", others), (7, Millis(0))).unwrap();
+    let plan = |others: &[&str]| {
+        registry.plan(&denied_by("analytics", others), (7, Millis(0)), Atlas::Current).unwrap()
+    };
     assert_eq!(plan(&["sharing", "sale"]).map(|plan| plan.widens), None);
     let more = plan(&["sale", "sharing", "marketing"]).unwrap();
     assert!(!more.widens);
@@ -226,7 +230,7 @@ fn also_denied_by_closure_is_limited() {
     let mut registry = built_in_registry();
     let mut put = |name: String, others: Vec<String>| {
         let others: Vec<&str> = others.iter().map(String::as_str).collect();
-        let plan = registry.plan(&denied_by(&name, &others), (0, Millis(0)))?;
+        let plan = registry.plan(&denied_by(&name, &others), (0, Millis(0)), Atlas::Current)?;
         registry.put(plan.unwrap().purpose).map(drop)
     };
     put("p0".to_owned(), vec![]).unwrap();

@@ -14,6 +14,7 @@ use crate::{
     ids::Millis,
     outcome::Reply,
     purpose::Purpose,
+    region::{Atlas, Region},
     registry::Registry,
     rejection::Rejection,
     token::KeyFingerprint,
@@ -54,6 +55,16 @@ impl State {
     pub fn require(&self, feature: Feature) -> Result<(), Rejection> {
         let needed = feature.level();
         self.supports(feature).ok_or(Rejection::FeatureLevelNeeded { needed })
+    }
+
+    /// Returns the rules for regions at the current feature level.
+    pub(crate) fn atlas(&self) -> Atlas {
+        if self.supports(Feature::EuTerritories) { Atlas::Current } else { Atlas::MemberStates }
+    }
+
+    /// Returns whether a purpose is denied by default in a region, at the current feature level.
+    pub(crate) fn denies_in(&self, purpose: &Purpose, region: Option<Region>) -> bool {
+        purpose.denies_in(self.atlas(), region)
     }
 
     /// Returns whether raising the feature level from `level_before` has enabled a rule.
@@ -151,7 +162,7 @@ fn initial_purposes(create: &Create) -> Result<Vec<Purpose>, Rejection> {
         if registry.get(&purpose.name).is_some() {
             return Err(Rejection::DuplicatePurpose);
         }
-        if let Some(plan) = registry.plan(purpose, at)? {
+        if let Some(plan) = registry.plan(purpose, at, Atlas::Current)? {
             registry.put(Purpose { schema_version: FIRST_SCHEMA_VERSION, ..plan.purpose })?;
         }
     }

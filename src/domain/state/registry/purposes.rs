@@ -80,7 +80,7 @@ impl State {
         let current = if put.essential { None } else { self.registry.get(&put.name) };
         let deciding_type = put.deciding_type.clone().or_else(|| current?.deciding_type.clone());
         let put = &Purpose { deciding_type, ..put.clone() };
-        let Some(mut plan) = self.registry.plan(put, at)? else {
+        let Some(mut plan) = self.registry.plan(put, at, self.atlas())? else {
             return Ok(None);
         };
         plan.widens |= plan.sets_usual_type && !self.supports(Feature::LatestWish);

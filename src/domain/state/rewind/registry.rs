@@ -195,8 +195,8 @@ impl State {
                 stricter.also_denied_by.push(other);
             }
         }
-        if stricter.allows_more_than(later) {
-            stricter.tighten_defaults(later);
+        if stricter.allows_more_in(self.atlas(), later) {
+            stricter.tighten_defaults(self.atlas(), later);
         }
         // Update `since` if the purpose is no longer essential, or if it was redefined and is
         // denied by default. Earlier opt-ins for its ancestors then no longer cover the purpose.

@@ -315,8 +315,9 @@ impl Rewind {
             let mut purposes = self.restored.registry.in_order();
             purposes.all(|purpose| {
                 purpose.regions.is_empty()
-                    || !purpose.denies(other)
-                    || purpose.denies(region) && (region.is_some() || other.is_none())
+                    || !self.restored.denies_in(purpose, other)
+                    || self.restored.denies_in(purpose, region)
+                        && (region.is_some() || other.is_none())
             })
         };
         if covers(then, latest) {

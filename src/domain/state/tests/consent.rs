@@ -322,3 +322,39 @@ fn repeated_sign_up_emits_no_event() {
     assert_eq!(sign_up(), (first.0, first.1, false));
     assert_eq!(harness.reason(&[1], "marketing.email"), Reason::Unconfirmed);
 }
+
+#[test]
+fn eu_includes_territories_with_their_own_codes_from_level_20() {
+    for (level, expected) in [(19, Decision::Allow), (20, Decision::Deny)] {
+        let mut harness = StateHarness::at_level(level);
+        harness.put(with_regions("analytics", false, &[("EU", true)])).unwrap();
+        for region in ["AX", "GF", "GP", "MF", "MQ", "RE", "YT"] {
+            assert_eq!(decided(&harness, 1, "analytics", region), expected, "{level} {region}");
+        }
+        // These belong to member states, but not to the EU.
+        for region in ["GL", "NC", "AW", "BL"] {
+            assert_eq!(decided(&harness, 1, "analytics", region), Decision::Allow, "{region}");
+        }
+        let exempted =
+            harness.put(with_regions("analytics", false, &[("EU", true), ("RE", false)]));
+        assert_eq!(exempted.is_err(), level == 20, "only a change that allows needs approval");
+    }
+}
+
+#[test]
+fn event_lists_a_purpose_that_a_descendant_of_its_opt_out_denies() {
+    for (level, expected) in [(19, None), (20, Some(Decision::Deny))] {
+        let mut harness = StateHarness::at_level(level);
+        let also_denied_by = names(&["marketing.sms"]);
+        harness.put(Purpose { also_denied_by, ..purpose("personalization") }).unwrap();
+        let listed = |harness: &StateHarness| {
+            let mut decisions = harness.events.last().unwrap().decisions.iter();
+            decisions.find(|(of, _)| *of == name("personalization")).map(|(_, decision)| *decision)
+        };
+        harness.opt_out(&[1], &["marketing"]).unwrap();
+        assert_eq!(listed(&harness), expected);
+        harness.now += DAY;
+        harness.opt_in(&[1], &["marketing"]).unwrap();
+        assert_eq!(listed(&harness), expected.map(|_| Decision::Allow));
+    }
+}

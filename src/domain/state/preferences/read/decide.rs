@@ -220,9 +220,10 @@ impl Evaluation<'_> {
         if purpose.regions.is_empty() {
             return purpose.default_deny;
         }
+        let denies = |region| self.state.denies_in(purpose, region);
         match (self.query.region, self.recorded_region(tokens)) {
-            (Some(one), Some(other)) => purpose.denies(Some(one)) || purpose.denies(Some(other)),
-            (one, other) => purpose.denies(one.or(other)),
+            (Some(one), Some(other)) => denies(Some(one)) || denies(Some(other)),
+            (one, other) => denies(one.or(other)),
         }
     }
 

@@ -83,7 +83,7 @@ impl State {
     /// Returns the purposes whose decisions an event may affect, up to the per-event limit:
     ///
     /// - The event's own purposes.
-    /// - Purposes that list one of the event's purposes in `also_denied_by`.
+    /// - Purposes that list one of the event's purposes, or a descendant, in `also_denied_by`.
     /// - The ancestors of all of the above.
     /// - The descendants of the event's purposes, if the event is an opt-in or removes an opt-out.
     fn affected_purposes(&self, event: &Event) -> SmallVec<PurposeId, 8> {
@@ -109,9 +109,10 @@ impl State {
             permitted = ids(&mut event.affected_purposes());
             named.clone_from(&permitted);
         }
-        let related = registry
-            .relations()
-            .filter(|(_, others)| others.iter().any(|other| named.contains(other)));
+        let depth = if self.supports(Feature::RelatedDecisions) { usize::MAX } else { 1 };
+        let is_named =
+            |other: &PurposeId| registry.path(*other).take(depth).any(|id| named.contains(&id));
+        let related = registry.relations().filter(|(_, others)| others.iter().any(is_named));
         let descendants = registry
             .ids()
             .filter(|id| permitted.iter().any(|ancestor| registry.is_descendant(*id, *ancestor)));

@@ -298,9 +298,9 @@ impl State {
         purposes.any(|purpose| {
             let denied = change.tokens.iter().any(|subject| {
                 let key = Key::new(change.namespace_id, subject.token);
-                purpose.denies(self.records.region(&key))
+                self.denies_in(purpose, self.records.region(&key))
             });
-            denied && !purpose.denies(Some(region))
+            denied && !self.denies_in(purpose, Some(region))
         })
     }
 }

@@ -231,9 +231,9 @@ impl Evaluation<'_> {
         let (query, denies) = (self.query, self.denies_by_default(tokens));
         let purpose: &Purpose = self.purpose;
         let regions = query.region.into_iter().chain(self.recorded_region(tokens));
-        let region = regions
-            .filter(|one| *one != Region::STRICTEST)
-            .find(|one| !purpose.regions.is_empty() && purpose.denies(Some(*one)) == denies);
+        let region = regions.filter(|one| *one != Region::STRICTEST).find(|one| {
+            !purpose.regions.is_empty() && self.state.denies_in(purpose, Some(*one)) == denies
+        });
         let visibility = (audience.visibility)(query.namespace, &purpose.name);
         if region == query.region || visibility == Visibility::History {
             explanation.region = region.map_or_default(|one| one.to_string());
