@@ -204,7 +204,7 @@ async fn raise(session: &Session) -> Result<u32, CommandError> {
         if !is_unfinished || !is_healthy().await {
             return Err(error.into());
         }
-        session.output.note("still converting the data; the old rules apply meanwhile");
+        session.output.note("converting the data; the old rules apply until it is done");
     }
 }
 

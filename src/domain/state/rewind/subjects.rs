@@ -210,7 +210,7 @@ impl Rewind {
             self.append_keeping(namespace, &[subjects.to_vec()], event)?;
         }
         for (location, moment) in expected {
-            // A notice cannot stand in for a kept opt-out, which reaches other identifiers.
+            // A notice cannot replace a kept opt-out, which reaches other identifiers.
             let is_kept = matches!(event.derivation, Some(Derivation::Kept | Derivation::KeptPart))
                 && self.restored.supports(Feature::LatestWish);
             let restored = self.restored.opt_out_at(location);

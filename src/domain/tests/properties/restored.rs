@@ -234,7 +234,7 @@ fn restore_keeps_repeated_opt_out_from_level_9() {
 }
 
 #[test]
-fn point_in_time_restore_replays_what_a_departure_has_kept() {
+fn point_in_time_restore_replays_the_kept_opt_outs_of_a_departure() {
     let target =
         |namespace, people: &[u8]| Target { namespace, people: people.to_vec(), by_value: false };
     let history = [

@@ -222,7 +222,7 @@ fn departure_keeps_an_erasure_under_the_token_of_the_parent() {
 }
 
 #[test]
-fn signal_does_not_link_the_attached_identifiers_of_a_person_who_has_answered_it() {
+fn answered_signal_does_not_link_the_attached_identifiers_of_a_person() {
     assert_matches_model(&[
         ByToken(Shop, vec![Email], Signal),
         ByToken(Shop, vec![Email], OptIn(Sms, PLAIN)),
@@ -233,7 +233,7 @@ fn signal_does_not_link_the_attached_identifiers_of_a_person_who_has_answered_it
 }
 
 #[test]
-fn row_links_the_attached_identifiers_of_a_person_who_keeps_an_earlier_date() {
+fn row_links_the_attached_identifiers_of_a_person_with_an_earlier_date() {
     assert_matches_model(&[
         ByToken(Shop, vec![Email], Import(Crm, Mail, Some(Ago(9)))),
         ByToken(Shop, vec![Phone, Email, Loyalty], AppendIfNew(Crm, Mail, Some(Ago(1)))),
