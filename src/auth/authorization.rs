@@ -111,7 +111,10 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
         // Existing opt-outs follow a new link. They can be for any purpose, so require a grant for
         // all purposes.
         Body::LinkIdentifiers(link) => {
-            Requirement::within(OptOut, &link.namespace, AccessScope::All)
+            let requirement =
+                |permission| Requirement::within(permission, &link.namespace, AccessScope::All);
+            let opt_in = link.may_allow.then(|| requirement(OptIn));
+            return Requirements::from(requirement(OptOut)).and(opt_in);
         }
         // Require a grant for all purposes. The namespace settings determine which purposes a
         // signal covers, and the settings can change before the command is applied.

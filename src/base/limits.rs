@@ -28,6 +28,8 @@ pub const MAX_SUBJECT_TOKENS: usize = 96;
 /// Maximum number of identifier types that a namespace can declare. Error:
 /// `NAMESPACE_SETTINGS_INVALID`.
 pub const MAX_DECLARED_TYPES: usize = 64;
+/// Maximum number of group types in a namespace. Error: `NAMESPACE_SETTINGS_INVALID`.
+pub const MAX_GROUP_TYPES: usize = 16;
 /// Maximum number of type aliases in a namespace. Error: `NAMESPACE_SETTINGS_INVALID`.
 pub const MAX_TYPE_ALIASES: usize = 16;
 /// Maximum number of aliases for one identifier type. Error: `NAMESPACE_SETTINGS_INVALID`.

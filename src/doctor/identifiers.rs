@@ -208,7 +208,7 @@ impl Repair<'_> {
         if !list.contains(&entry) {
             list.push(entry);
         }
-        let types = TypeSettings::parse(&new.identifier_types, &new.type_aliases);
+        let types = TypeSettings::parse(&new.identifier_types, &new.type_aliases, &new.group_types);
         let is_valid = types.is_ok_and(|types| types.validate().is_ok());
         if is_valid {
             *settings = new;

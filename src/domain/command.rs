@@ -25,6 +25,7 @@ use super::monitor::ReportViolations;
 use super::names::{ListName, Namespace, Principal, PurposeName, ServiceName};
 use super::person_erasure::{ErasePerson, Removal, RestateOptOuts};
 use super::purpose::{Purpose, default_purposes};
+use super::region::Region;
 use super::token::{KeyFingerprint, SubjectToken};
 use super::usage::ReportUsage;
 
@@ -166,10 +167,14 @@ pub struct ReportSignal {
 pub struct LinkIdentifiers {
     pub request_id: RequestId,
     pub namespace: Namespace,
-    /// The identifiers to link: 2 to 16 distinct tokens.
+    /// The identifiers to link: 2 to 16 distinct tokens, or one with `region`.
     pub tokens: Vec<SubjectToken>,
     /// The same identifiers in the child namespaces. Ignored before feature level 9.
     pub children: TokensByNamespace,
+    /// The region to store for the tokens.
+    pub region: Option<Region>,
+    /// Whether the region may turn a default DENY into an ALLOW.
+    pub may_allow: bool,
 }
 
 /// A command that backfills identifier links from events recorded before feature level 3.

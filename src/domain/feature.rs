@@ -139,6 +139,12 @@ features! {
     EuTerritories = 20,
     /// An event lists the purposes that a descendant of its purposes denies.
     RelatedDecisions = 20,
+    /// A purpose without a default of its own follows its parent.
+    ParentDefaults = 20,
+    /// A link can store a region, and an event with a region lists the purposes that depend on it.
+    LinkedRegions = 20,
+    /// A namespace can declare types whose identifiers only veto.
+    Groups = 20,
 }
 
 /// The highest feature level that this build supports.

@@ -51,6 +51,7 @@ pub fn purpose(text: &str) -> Purpose {
         consent_text: String::new(),
         consent_since: 0,
         earlier_texts: Vec::new(),
+        origin: crate::DefaultOrigin::default(),
         deciding_type: None,
     }
 }

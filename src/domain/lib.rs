@@ -91,7 +91,7 @@ pub use normalize::{
 };
 pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use person_erasure::{ErasePerson, Erasure, EventCounts, Removal, RestateOptOuts, Tally};
-pub use purpose::{EarlierText, Purpose, default_purposes, usual_deciding_type};
+pub use purpose::{DefaultOrigin, EarlierText, Purpose, default_purposes, usual_deciding_type};
 pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};

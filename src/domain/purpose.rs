@@ -50,6 +50,21 @@ pub struct Purpose {
     /// The type of the identifier that receives the message. `None` inherits the parent's type, and
     /// [`IdentifierType::NONE`] stops that.
     pub deciding_type: Option<IdentifierType>,
+    /// The relation of `default_deny` and `regions` to the parent's. Those two fields always have
+    /// the values that are in effect.
+    pub origin: DefaultOrigin,
+}
+
+/// The relation of a purpose's defaults to those of its parent.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DefaultOrigin {
+    /// Whether `default_deny` comes from the parent.
+    pub follows_parent: bool,
+    /// The regions whose defaults come from the parent.
+    pub regions: Vec<Region>,
+    /// Whether the purpose's own defaults were no stricter than those of its parent and its channel
+    /// when they were set. A request cannot set it.
+    pub is_lenient: bool,
 }
 
 /// A consent text that was current for the opt-ins in `after + 1..=until`.
@@ -71,6 +86,35 @@ impl Purpose {
         revision <= self.consent_since && !self.earlier_texts.iter().any(had_this_text)
     }
 
+    /// Returns the regional defaults that do not come from the parent.
+    pub fn own_regions(&self) -> impl Iterator<Item = (Region, bool)> + Clone {
+        self.regions.iter().copied().filter(|(region, _)| !self.origin.regions.contains(region))
+    }
+
+    /// Returns whether the purpose has no default of its own, in any region.
+    pub fn only_follows(&self) -> bool {
+        self.origin.follows_parent && self.origin.regions.len() == self.regions.len()
+    }
+
+    /// Returns whether a consent to the channel covers the purpose, if it is a topic.
+    pub(crate) fn is_lenient(&self) -> bool {
+        self.origin.is_lenient || self.only_follows()
+    }
+
+    /// Takes the defaults of `parent`, except within the regions that the purpose sets itself.
+    pub fn follow(&mut self, parent: &Self) {
+        let own: Vec<_> = self.own_regions().collect();
+        let is_inherited = |(region, _): &(Region, bool)| {
+            own.iter().all(|(outer, _)| !Atlas::Current.is_within(*region, *outer))
+        };
+        let inherited = parent.regions.iter().copied().filter(is_inherited);
+        self.default_deny = parent.default_deny;
+        self.origin.follows_parent = true;
+        self.origin.regions = inherited.clone().map(|(region, _)| region).collect();
+        self.regions = inherited.chain(own.iter().copied()).collect();
+        self.regions.sort_unstable();
+    }
+
     /// Validates the purpose, using only the checks that do not depend on the registry.
     pub fn validate(&self) -> Result<(), Rejection> {
         let Self {
@@ -88,6 +132,7 @@ impl Purpose {
             consent_since,
             earlier_texts,
             deciding_type,
+            origin,
             default_deny: _,
         } = self;
         let why = if name.is_root() {
@@ -119,6 +164,8 @@ impl Purpose {
              empty"
         } else if *essential && deciding_type.is_some() {
             "an essential purpose does not require consent; leave `deciding_type` empty"
+        } else if *essential && origin.follows_parent {
+            "an essential purpose is always allowed, so it cannot follow its parent"
         } else if *deciding_type == Some(IdentifierType::PLACEHOLDER) {
             "`deciding_type` must be the type of an address, such as `email` or `phone`, or `none`"
         } else if regions.len() > limits::MAX_PURPOSE_REGIONS {
@@ -264,6 +311,7 @@ pub fn default_purposes() -> Vec<Purpose> {
             consent_since: 0,
             earlier_texts: Vec::new(),
             deciding_type: usual_deciding_type(name),
+            origin: DefaultOrigin::default(),
         })
     };
     BUILT_IN_PURPOSES.lines().filter_map(purpose).collect()

@@ -1,5 +1,6 @@
 //! The purpose registry: the tree of registered purposes.
 
+mod following;
 mod plan;
 mod renaming;
 
@@ -249,9 +250,16 @@ impl Registry {
         &mut self,
         purpose: Purpose,
     ) -> Result<(PurposeId, Option<Purpose>), Rejection> {
-        let put = self.upsert(purpose)?;
-        self.rebuild_relations();
-        Ok(put)
+        let (id, before) = self.upsert(purpose)?;
+        let is_alike = |(old, new): (&Purpose, &Purpose)| {
+            (&old.name, old.essential, old.removed, &old.also_denied_by)
+                == (&new.name, new.essential, new.removed, &new.also_denied_by)
+        };
+        // One change of a default can reach thousands of descendants.
+        if !before.as_ref().zip(self.purpose(id)).is_some_and(is_alike) {
+            self.rebuild_relations();
+        }
+        Ok((id, before))
     }
 
     /// Loads purposes from a snapshot, rejecting duplicates.

@@ -211,6 +211,8 @@ rejections! {
         WIDENS_ALLOW WidensAllow { what: String }
             "this change ({what}) would allow processing that is currently denied, so it requires \
              two-person approval; propose the change and have another principal approve it",
+        REGION_ALLOWS RegionAllows
+            "the region would allow processing that is denied by default for this person",
         REGISTRY_FULL RegistryFull { what: &'static str, limit: usize }
             "no more than {limit} {what} can be registered",
         SETTINGS_CHANGED SettingsChanged

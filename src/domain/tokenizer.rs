@@ -128,7 +128,9 @@ impl TokenSettings {
     /// Returns a digest of the parent, the phone country, the children and the type settings.
     /// Commands carry it, so the algorithm must never change.
     pub fn digest(&self) -> u64 {
-        let has_types = self.types.has_aliases || !self.types.declared().is_empty();
+        let has_types = self.types.has_aliases
+            || !self.types.declared().is_empty()
+            || self.types.groups().next().is_some();
         if self.parent.is_none() && self.country.is_none() && self.children.is_empty() && !has_types
         {
             return 0;
@@ -149,7 +151,9 @@ impl TokenSettings {
         hash.update(parent.map_or(0, |(index, _)| *index).to_be_bytes());
         let declared = self.types.declared().iter().map(|name| [name, name]);
         let aliases = self.types.aliases().map(|one| [&one.alias, &one.target]);
-        for name in declared.chain(aliases).flatten() {
+        let none = IdentifierType::NONE;
+        let groups = self.types.groups().map(|name| [&none, name]);
+        for name in declared.chain(aliases).chain(groups).flatten() {
             hash.update(name.as_str());
             hash.update([0]);
         }
@@ -207,8 +211,8 @@ impl Tokenizer<'_> {
     ///
     /// The usual spelling of an identifier keeps its single token, unless another spelling
     /// `is_stored`. This saves memory, and stored tokens stay equal to those in events. A write
-    /// isolates placeholders, and starts with the usual spelling of an ID, so that its spellings
-    /// count as one account.
+    /// isolates placeholders, omits the groups beside a person, and starts with the usual spelling
+    /// of an ID, so that its spellings count as one account.
     pub fn lasting_tokens<'i, I>(
         &self,
         identifiers: &'i [I],
@@ -220,7 +224,11 @@ impl Tokenizer<'_> {
     {
         let mut tokens = Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
         let codes = self.derive(identifiers, Some(is_stored), is_write, &mut tokens)?;
-        Ok((self.finish(tokens, identifiers, is_write)?, codes))
+        let mut tokens = self.finish(tokens, identifiers, is_write)?;
+        if is_write {
+            self.types.drop_groups(&mut tokens);
+        }
+        Ok((tokens, codes))
     }
 
     fn finish<'i, I>(

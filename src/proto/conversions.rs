@@ -1,8 +1,8 @@
-//! Conversions between API messages.
+//! Conversions between API messages, and properties that follow from their fields.
 
 use crate::v1::{
-    ImportEntry, ImportRow, SetOptInResponse, SetOptOutResponse, SetPreferencesResponse,
-    import_entry::Kind,
+    ImportEntry, ImportRow, Purpose, RegionalDefault, SetOptInResponse, SetOptOutResponse,
+    SetPreferencesResponse, import_entry::Kind,
 };
 
 impl ImportEntry {
@@ -41,3 +41,16 @@ impl_from_preferences_response!(
     SetOptOutResponse { outranked_purposes },
     SetOptInResponse { confirmation_path, remaining_opt_outs }
 );
+
+impl Purpose {
+    /// Returns whether the purpose takes `default_deny` from its parent.
+    pub fn follows_parent(&self) -> bool {
+        let repeats = |own| self.inherited.as_ref().is_some_and(|of| of.default_deny == own);
+        !self.essential && self.default_deny.is_none_or(repeats)
+    }
+
+    /// Returns whether an entry of `regions` comes from the parent.
+    pub fn inherits(&self, entry: &RegionalDefault) -> bool {
+        self.follows_parent() && self.inherited.iter().any(|of| of.regions.contains(entry))
+    }
+}

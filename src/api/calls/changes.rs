@@ -88,8 +88,7 @@ impl Api {
         };
         let change = match change {
             Change::Purpose(purpose) => {
-                let purpose = convert::purpose(purpose)?;
-                ProposedChange::Purpose(self.restore_description(call, purpose).await?)
+                ProposedChange::Purpose(self.requested_purpose(call, purpose).await?)
             }
             Change::Floor(floor) => ProposedChange::SchemaFloor(convert::floor(&floor)?),
             Change::Settings(change) => {

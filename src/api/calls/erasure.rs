@@ -149,8 +149,7 @@ impl Api {
         let mut erase = ErasePerson {
             request_id,
             namespace: namespace.clone(),
-            // Processing reports can name a spelling that has no records.
-            tokens: convert::writable_tokens(converter.tokens(&identifiers)?),
+            tokens: converter.erased_tokens(&identifiers)?,
             linked: request.linked,
             related: self.related_tokens(&call, covered, &identifiers)?,
             children: Vec::new(),
@@ -167,6 +166,12 @@ impl Api {
             self.preview_erasure(&call, &mut erase, request.preview, deadline).await?;
         let preview = ErasePersonResponse {
             other_namespaces: count(others.len()),
+            unchanged_groups: converter
+                .settings
+                .types
+                .unchanged_groups(&identifiers)
+                .map(str::to_owned)
+                .collect(),
             whole_person: request.whole_person,
             request_id: request_id.to_string(),
             ..preview
@@ -221,8 +226,7 @@ impl Api {
         let tokens = namespaces.into_iter().map(|settings| {
             let namespace = settings.namespace.clone();
             self.authority().authorize(&call.caller, &requirement(&namespace).into())?;
-            let tokens = convert::writable_tokens(self.converter(settings).tokens(identifiers)?);
-            Ok((namespace, tokens))
+            Ok((namespace, self.converter(settings).erased_tokens(identifiers)?))
         });
         tokens.collect()
     }

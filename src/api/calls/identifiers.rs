@@ -1,9 +1,9 @@
 //! Linking of identifiers that belong to the same person.
 
-use refrain_auth::{Permission, Requirement};
+use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{
-    Access, Body, CommandOutcome, IdentifierRef, IdentifierType, LinkIdentifiers, Namespace,
-    Placeholder, PurposeName, Rejection, ServiceName, SubjectToken,
+    Access, Body, CommandOutcome, Feature, IdentifierRef, IdentifierType, LinkIdentifiers,
+    Namespace, Placeholder, PurposeName, Rejection, ServiceName, SubjectToken,
 };
 use refrain_proto::v1::{Identifier, LinkIdentifiersRequest, LinkIdentifiersResponse};
 
@@ -33,6 +33,15 @@ impl Api {
         let identifiers = &RawIdentifiers(request.identifiers);
         let namespace = &convert::namespace(&request.namespace)?;
         let request_id = self.request_id(&request.request_id)?;
+        let region = convert::region(&request.region)?;
+        let mut opt_in = None;
+        if region.is_some() {
+            self.require_feature(&call, Feature::LinkedRegions).await?;
+            let needed = Requirement::within(Permission::OptIn, namespace, AccessScope::All);
+            opt_in =
+                Some(call.caller.authorize(&needed.into(), Some(&self.authority().registry())));
+        }
+        let may_allow = matches!(opt_in, Some(Ok(())));
         let permissions = &[Permission::OptOut];
         let subject = RawSubject { namespace, identifiers, permissions, converted };
         let (call, deadline) = (&call, call.deadline.step());
@@ -53,11 +62,17 @@ impl Api {
             })?;
             tokens.retain(|subject| subject.identifier_type != IdentifierType::PLACEHOLDER);
             let service = ServiceName::none();
-            let has_too_few = SubjectToken::identifiers(&tokens).count() < identifiers.len().min(2);
+            let needed = if region.is_some() { 1 } else { 2 };
+            let has_too_few =
+                SubjectToken::identifiers(&tokens).count() < identifiers.len().min(needed);
+            let is_group = |one: &Identifier| converter.settings.types.is_group(&one.r#type);
             // A program that sends `null` has a bug, but a till passes on what the clerk has typed.
             let is_filler =
                 |one| IdentifierRef::from(one).placeholder() == Some(Placeholder::Filler);
-            if has_too_few && omitted.is_empty() && !identifiers.iter().any(is_filler) {
+            if has_too_few
+                && omitted.is_empty()
+                && !identifiers.iter().any(|one| is_filler(one) || is_group(one))
+            {
                 let why = "at least two different identifiers are required that are not \
                            placeholders such as `null`";
                 return Err(Rejection::LinkInvalid { why }.into());
@@ -73,6 +88,8 @@ impl Api {
                 namespace: namespace.clone(),
                 tokens,
                 children: converter.child_tokens_for_linking(identifiers).await,
+                region,
+                may_allow,
             };
             if has_too_few {
                 return Ok((self.empty_link(call, namespace).await?, link, warnings));
@@ -81,7 +98,13 @@ impl Api {
             let written = self.write_converted(call, &converter, body, deadline);
             Ok((written.await?, link, warnings))
         });
-        let (outcome, link, warnings) = written.await?;
+        let (outcome, link, warnings) =
+            written.await.map_err(|failure| match (failure, opt_in) {
+                (Failure::Rejected(why), Some(Err(denied))) if why == Rejection::RegionAllows => {
+                    denied.into()
+                }
+                (failure, _) => failure,
+            })?;
         let (event_id, revision, joined_accounts) = match outcome {
             CommandOutcome::Registry { event_id, revision, .. } => (event_id, revision, false),
             CommandOutcome::Done { revision } => (None, revision, false),

@@ -72,7 +72,12 @@ impl Api {
         let decisions = found.decisions.iter();
         let by_descendant = decisions.filter(|(_, verdict)| verdict.refused_part.is_some());
         let by_descendant = by_descendant.map(|(name, _)| name.to_string()).collect();
+        let registry = self.authority().registry();
+        let may_audit =
+            call.caller.authorize(&requirement(Permission::Audit).into(), Some(&registry));
+        let regions = found.regions.iter().filter(|_| may_audit.is_ok());
         let response = GetPreferencesResponse {
+            regions: regions.map(ToString::to_string).collect(),
             warnings: self.review(&settings, &service).of_lookup(&identifiers),
             linked: persons.iter().map(|person| responses::linked(person)).collect(),
             ..responses::preferences(found)

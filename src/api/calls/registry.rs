@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{
-    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, NamespaceSettings,
-    Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace, RemovePurpose,
-    RenamePurpose, RequestId, Revision, SchemaFloor, SetSchemaFloor,
+    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Feature, Namespace,
+    NamespaceSettings, Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace,
+    RemovePurpose, RenamePurpose, RequestId, Revision, SchemaFloor, SetSchemaFloor,
 };
 use refrain_proto::v1::{
     self, AddNamespaceRequest, AddNamespaceResponse, ConfigureNamespaceRequest,
@@ -112,7 +112,7 @@ impl Api {
     /// Restores the full description if `purpose` contains a truncated one. `ListPurposes` can
     /// truncate descriptions, so a client that reads a purpose and writes it back would otherwise
     /// lose text.
-    pub async fn restore_description(
+    async fn restore_description(
         &self,
         call: &Call,
         mut purpose: Purpose,
@@ -128,6 +128,25 @@ impl Api {
         Ok(purpose)
     }
 
+    /// Converts a requested definition, and adds the defaults that it takes from its parent, which
+    /// an approver must see.
+    pub(super) async fn requested_purpose(
+        &self,
+        call: &Call,
+        message: v1::Purpose,
+    ) -> Result<Purpose, Failure> {
+        let mut purpose = self.restore_description(call, convert::purpose(message)?).await?;
+        if purpose.origin.follows_parent {
+            let completed = self.read(call, refrain_auth::purpose(&purpose.name), |state, _| {
+                let mut purpose = purpose.clone();
+                state.registry().complete_defaults(&mut purpose)?;
+                Ok(state.supports(Feature::ParentDefaults).then_some(purpose))
+            });
+            purpose = completed.await?.ok_or(Input::DefaultRequired)?;
+        }
+        Ok(purpose)
+    }
+
     /// Adds or updates a purpose. In a dry run, makes no changes and instead returns the number of
     /// opt-outs for each sibling purpose.
     pub async fn put_purpose(
@@ -135,8 +154,8 @@ impl Api {
         call: Call,
         request: PutPurposeRequest,
     ) -> Result<PutPurposeResponse, Failure> {
-        let purpose = convert::purpose(request.purpose.ok_or(Input::PurposeRequired)?)?;
-        let purpose = self.restore_description(&call, purpose).await?;
+        let purpose = request.purpose.ok_or(Input::PurposeRequired)?;
+        let purpose = self.requested_purpose(&call, purpose).await?;
         let request_id = self.request_id(&request.request_id)?;
         if request.dry_run {
             let requirement = refrain_auth::purpose(&purpose.name);
@@ -341,7 +360,24 @@ impl Api {
         let settings = convert::settings(namespace, message)?;
         let (authority, deadline) = (self.authority(), call.deadline.step());
         let authorized = authority.authorize_settings(&call.caller, settings, deadline);
-        Ok(authorized.await?)
+        let settings = authorized.await?;
+        if settings.types.groups.is_some() {
+            self.require_feature(call, Feature::Groups).await?;
+        }
+        Ok(settings)
+    }
+
+    /// Fails unless a rule is in effect. An older node would ignore the fields that need it.
+    pub(super) async fn require_feature(
+        &self,
+        call: &Call,
+        feature: Feature,
+    ) -> Result<(), Failure> {
+        let require = || self.authority().with_local_state(|state| state.require(feature));
+        if require().is_err() {
+            Box::pin(self.authority().catch_up(call.deadline.step())).await?;
+        }
+        Ok(require()?)
     }
 
     pub async fn configure_namespace(

@@ -237,7 +237,9 @@ impl Api {
         if request.opt_in.is_empty() {
             Ok(review.add(identifiers, Access::Write).warnings())
         } else {
-            review.strictly(identifiers, Access::Write)
+            let warnings = review.strictly(identifiers, Access::Write)?;
+            let all = review.of_groups(identifiers).into_iter().chain(warnings);
+            Ok(all.take(limits::MAX_IDENTIFIER_WARNINGS).collect())
         }
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
 use refrain_domain::{
-    EventId, Evidence, FamilyPurposes, IdentifierType, ListName, Millis, Namespace,
+    DefaultOrigin, EventId, Evidence, FamilyPurposes, IdentifierType, ListName, Millis, Namespace,
     NamespaceSettings, OpaqueKey, Parent, Purpose, PurposeName, Region, Rejection, RequestId,
     SEALING_RANDOM_BYTES, SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token,
     TypeSettings, check_purposes, require_known_key,
@@ -75,15 +75,24 @@ pub fn purpose(message: v1::Purpose) -> Result<Purpose, Failure> {
     if message.schema_floor != 0 {
         return Err(Input::FloorOfItsOwn.into());
     }
-    let default_deny = match message.default_deny {
-        // Essential purposes are always allowed, so they need no default.
-        None if message.essential => false,
-        value => value.ok_or(Input::DefaultRequired)?,
+    let name = PurposeName::parse(&message.name)?;
+    let follows_parent = message.follows_parent();
+    if follows_parent && name.parent().is_none() {
+        return Err(Input::DefaultRequired.into());
+    }
+    let inherited = message.regions.iter().filter(|entry| message.inherits(entry));
+    let inherited = inherited.map(|entry| Region::parse(&entry.region));
+    let origin = DefaultOrigin {
+        follows_parent,
+        regions: inherited.collect::<Result<_, _>>()?,
+        is_lenient: false,
     };
     Ok(Purpose {
-        name: PurposeName::parse(&message.name)?,
+        name,
+        origin,
         description: message.description,
-        default_deny,
+        // Essential purposes are always allowed, so they need no default.
+        default_deny: message.default_deny.unwrap_or(follows_parent),
         essential: message.essential,
         schema_version: message.schema_version,
         also_denied_by: message
@@ -135,7 +144,11 @@ pub fn settings(
         ask_again_after_days: message.ask_again_after_days,
         parent: parent.transpose()?,
         phone_country: region(&message.phone_country)?,
-        types: TypeSettings::parse(&message.identifier_types, &message.type_aliases)?,
+        types: TypeSettings::parse(
+            &message.identifier_types,
+            &message.type_aliases,
+            &message.group_types,
+        )?,
         family_purposes: FamilyPurposes::parse(&message.family_purposes)?,
         devices_inherit: message.devices_inherit,
     })

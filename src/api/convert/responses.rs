@@ -2,8 +2,8 @@
 
 use refrain_domain::{
     Change, Detail, Event, IdentifierType, NamespaceSettings, OverrideTerms, Parent,
-    PreferenceEffect, Preferences, ProposedChange, Purpose, PurposeName, SchemaFloor, ServiceSeen,
-    StoredPreference, SubjectToken, Token,
+    PreferenceEffect, Preferences, ProposedChange, Purpose, PurposeName, Region, SchemaFloor,
+    ServiceSeen, StoredPreference, SubjectToken, Token,
 };
 use refrain_proto::v1;
 
@@ -72,6 +72,8 @@ fn purpose_rule(purpose: &Purpose) -> v1::PurposeRule {
         allowed_in: regions(false),
         consent_text: purpose.consent_text.clone(),
         deciding_type: deciding_type(purpose),
+        follows_parent: purpose.origin.follows_parent,
+        inherited_regions: purpose.origin.regions.iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -131,6 +133,7 @@ pub fn settings(settings: &NamespaceSettings) -> v1::NamespaceSettings {
         linked_types: types.map(IdentifierType::to_string).collect(),
         identifier_types: settings.types.declared_names(),
         type_aliases: settings.types.alias_names(),
+        group_types: settings.types.group_names(),
         family_purposes: settings.family_purposes.entries(),
         devices_inherit: settings.devices_inherit,
         ask_again_after_days: settings.ask_again_after_days,
@@ -160,7 +163,17 @@ pub fn service_seen(seen: &ServiceSeen) -> v1::ServiceSeen {
 /// Converts a purpose and its schema floor to an API message. The message's `former_names` field
 /// omits names that the purpose had only because one of its ancestors was named differently.
 pub fn purpose(purpose: &Purpose, schema_floor: u32) -> v1::Purpose {
+    let regions = purpose.regions.iter();
+    let entry = |(region, deny): &(Region, bool)| v1::RegionalDefault {
+        region: region.to_string(),
+        deny: *deny,
+    };
+    let inherited = regions.clone().filter(|(region, _)| purpose.origin.regions.contains(region));
     v1::Purpose {
+        inherited: purpose.origin.follows_parent.then(|| v1::InheritedDefaults {
+            default_deny: purpose.default_deny,
+            regions: inherited.map(entry).collect(),
+        }),
         name: purpose.name.to_string(),
         description: purpose.description.clone(),
         default_deny: Some(purpose.default_deny),
@@ -170,11 +183,7 @@ pub fn purpose(purpose: &Purpose, schema_floor: u32) -> v1::Purpose {
         also_denied_by: purpose.also_denied_by.iter().map(PurposeName::to_string).collect(),
         since: purpose.since,
         former_names: purpose.former_names.iter().map(PurposeName::to_string).collect(),
-        regions: purpose
-            .regions
-            .iter()
-            .map(|(region, deny)| v1::RegionalDefault { region: region.to_string(), deny: *deny })
-            .collect(),
+        regions: regions.map(entry).collect(),
         consent_text: purpose.consent_text.clone(),
         deciding_type: deciding_type(purpose),
         consent_since: purpose.consent_since,
@@ -203,6 +212,7 @@ pub fn preferences(found: Preferences) -> v1::GetPreferencesResponse {
     let decisions = found.decisions.into_iter();
     let decisions = decisions.map(|(purpose, decided)| v1::PurposeDecision {
         ask_again_at: ask_again_at.get(&purpose).copied().map(timestamp),
+        depends_on_region: found.by_region.contains(&purpose),
         purpose: purpose.to_string(),
         decision: decision(decided.decision).into(),
         reason: reason(decided.reason).into(),
@@ -215,5 +225,6 @@ pub fn preferences(found: Preferences) -> v1::GetPreferencesResponse {
         revision: found.revision,
         last_revision: found.last_revision,
         linked: Vec::new(),
+        regions: Vec::new(),
     }
 }

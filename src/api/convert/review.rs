@@ -17,6 +17,8 @@ pub struct Review<'a> {
     service: &'a ServiceName,
     /// Each mistake with its warning and its number of subjects, most serious first.
     found: Vec<(Mistake, IdentifierWarning, u64)>,
+    /// The warning for a group that a write has left unchanged, which is no mistake.
+    group: Option<IdentifierWarning>,
 }
 
 impl Api {
@@ -25,7 +27,7 @@ impl Api {
         settings: &'a TokenSettings,
         service: &'a ServiceName,
     ) -> Review<'a> {
-        Review { api: self, settings, service, found: Vec::new() }
+        Review { api: self, settings, service, found: Vec::new(), group: None }
     }
 
     /// Returns the recent mistakes of all callers.
@@ -197,13 +199,30 @@ impl Review<'_> {
         for mistake in mistakes.into_iter().chain(unverified) {
             self.count(&mistake);
         }
+        if access == Access::Write && self.group.is_none() {
+            self.group = self.of_groups(identifiers);
+        }
         self
+    }
+
+    /// Returns the warning for a write that names a person and a group.
+    pub fn of_groups(&self, identifiers: &[Identifier]) -> Option<IdentifierWarning> {
+        let name = self.settings.types.unchanged_groups(identifiers).next()?;
+        Some(IdentifierWarning {
+            reason: "GROUP_UNCHANGED".to_owned(),
+            identifier_type: name.to_owned(),
+            nearest_type: String::new(),
+            message: format!(
+                "the request applies only to the person, and not to their `{name}`; to change a \
+                 group, name it alone"
+            ),
+        })
     }
 
     /// Returns the most serious warnings of all subjects.
     pub fn warnings(&self) -> Vec<IdentifierWarning> {
-        let shown = self.found.iter().take(limits::MAX_IDENTIFIER_WARNINGS);
-        shown.map(|(_, warning, _)| warning.clone()).collect()
+        let all = self.group.iter().chain(self.found.iter().map(|(_, warning, _)| warning));
+        all.take(limits::MAX_IDENTIFIER_WARNINGS).cloned().collect()
     }
 
     /// Returns the warnings for a lookup without counting them, because staff try several types.

@@ -170,14 +170,30 @@ impl Converter<'_> {
         Ok(writable_tokens(self.subject_tokens(identifiers)?))
     }
 
+    /// Returns the tokens to erase. Processing reports can name a spelling that has no records.
+    pub fn erased_tokens(
+        &self,
+        identifiers: &[Identifier],
+    ) -> Result<Vec<SubjectToken>, Rejection> {
+        let mut tokens = self.tokens(identifiers)?;
+        self.settings.types.drop_groups(&mut tokens);
+        Ok(writable_tokens(tokens))
+    }
+
     /// Like [`Self::write_tokens`], but skips invalid and excess identifiers. Also
     /// returns the positions of the identifiers that are covered, counted from 1.
     pub fn valid_tokens(
         &self,
         identifiers: &[Identifier],
     ) -> Result<(Vec<SubjectToken>, Vec<usize>), Rejection> {
-        let (tokens, positions) =
-            convert_valid(identifiers.iter(), |some| self.lasting_tokens(some));
+        let is_group = |name: &str| self.settings.types.is_group(name);
+        let names_person = identifiers.iter().any(|one| !is_group(&one.r#type));
+        // A group must not remain alone if the person's identifiers are invalid.
+        let (tokens, positions) = convert_valid(identifiers.iter(), |some| {
+            let is_usable = !names_person || !some.iter().any(|one| is_group(one.r#type));
+            is_usable.ok_or(Rejection::IdentifiersRequired)?;
+            self.lasting_tokens(some)
+        });
         if tokens.is_empty() {
             // `with_converter` tries again after this error if the phone country was stale.
             let why = "none of the identifiers is valid";

@@ -28,7 +28,7 @@ pub(super) const BODIES: [(&str, &str, &str); 34] = [
     ("MarkIdentifiers", "ToMark", "namespace identifiers mark"),
     ("Processing", "Processing", "identifiers purpose processed_at"),
     ("ProposeOverrideRequest", "OverrideWish", "scope reason expires_at"),
-    ("Purpose", "Meaning", "default_deny essential"),
+    ("Purpose", "Meaning", "essential"),
     ("ReadEvidenceRequest", "ToRead", "identifiers revision reason"),
     ("RenamePurposeRequest", "NewName", "new_name"),
     ("ReportProcessingRequest", "Reports", "service reports"),

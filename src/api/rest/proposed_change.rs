@@ -50,6 +50,8 @@ pub(super) struct NamedSettings {
     #[serde(default)]
     type_aliases: Vec<String>,
     #[serde(default)]
+    group_types: Vec<String>,
+    #[serde(default)]
     family_purposes: Vec<String>,
     devices_inherit: Option<bool>,
 }
@@ -86,6 +88,7 @@ impl ChangeBody {
                     phone_country: named.phone_country,
                     identifier_types: named.identifier_types,
                     type_aliases: named.type_aliases,
+                    group_types: named.group_types,
                     family_purposes: named.family_purposes,
                     devices_inherit: named.devices_inherit,
                 }),

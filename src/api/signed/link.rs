@@ -12,10 +12,10 @@ use hmac::{Hmac, Mac as _};
 use prost::Message as _;
 use refrain_base::ignore_poison;
 use refrain_domain::{
-    DerivedKey, IdentifierType, MAC_BYTES, Millis, Namespace, Proposal, PurposeName, SubjectToken,
-    Suffix, Token,
+    DerivedKey, IdentifierType, MAC_BYTES, Millis, Namespace, Proposal, PurposeName, Region,
+    SubjectToken, Suffix, Token,
 };
-use refrain_proto::v1::GetTokensRequest;
+use refrain_proto::v1::{CreatePageLinkRequest, GetTokensRequest};
 use refrain_telemetry::metrics::{Counter, Meters};
 use sha2::Sha256;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ const FORMAT_CONFIRMATION: u8 = 2;
 
 /// Format tag of a link to the preference center. `FORMAT_SITE` is the tag of a link that a website
 /// embeds for its own scripts to use. In both formats, the tag is followed by an 8-byte expiry time
-/// and the subject.
+/// and a `CreatePageLinkRequest` with the subject and the region.
 const FORMAT_PAGE: u8 = 3;
 const FORMAT_SITE: u8 = 4;
 
@@ -63,6 +63,7 @@ pub struct PageLink {
     /// Whether the link is meant to be embedded in a website. Such a link does not allow opt-ins,
     /// because any script on the site can read it.
     pub for_site: bool,
+    pub region: Option<Region>,
 }
 
 /// A rotatable HMAC key: one or more keys, each with the number of links that it has verified. The
@@ -143,9 +144,13 @@ impl LinkKey {
 
     pub fn sign_page(&self, link: &PageLink) -> Option<String> {
         let tag = if link.for_site { FORMAT_SITE } else { FORMAT_PAGE };
-        self.sign(
-            [&[tag], &link.expires_at.0.to_be_bytes()[..], &link.subject.encode_to_vec()].concat(),
-        )
+        let request = CreatePageLinkRequest {
+            namespace: link.subject.namespace.clone(),
+            identifiers: link.subject.identifiers.clone(),
+            region: link.region.map_or_default(|region| region.to_string()),
+            ..CreatePageLinkRequest::default()
+        };
+        self.sign([&[tag], &link.expires_at.0.to_be_bytes()[..], &request.encode_to_vec()].concat())
     }
 
     /// Verifies and decodes a preference center link, without checking its expiry. Returns `None`
@@ -154,9 +159,13 @@ impl LinkKey {
         let payload = self.verify(text, &[FORMAT_PAGE, FORMAT_SITE])?;
         let mut reader = PayloadReader(&payload);
         let tag = reader.byte()?;
+        let expires_at = Millis(u64::from_be_bytes(reader.array()?));
+        let CreatePageLinkRequest { namespace, identifiers, region, .. } =
+            CreatePageLinkRequest::decode(reader.0).ok()?;
         Some(PageLink {
-            expires_at: Millis(u64::from_be_bytes(reader.array()?)),
-            subject: GetTokensRequest::decode(reader.0).ok()?,
+            expires_at,
+            subject: GetTokensRequest { namespace, identifiers },
+            region: crate::convert::region(&region).ok()?,
             for_site: tag == FORMAT_SITE,
         })
     }

@@ -92,8 +92,9 @@ failures! {
             ("the `Sec-GPC` header must be `1`; forward the header sent by the visitor's browser");
         PurposeRequired "PURPOSE_REQUIRED" ("`purpose` is required");
         DefaultRequired "DEFAULT_REQUIRED"
-            ("`default_deny` is required; set it to true to deny checks for people with no \
-              recorded preference, or to false to allow them");
+            ("`default_deny` is required for a top-level purpose, and below feature level 20; set it \
+              to true to deny checks for people with no recorded preference, or to false to allow \
+              them");
         ChangeRequired "CHANGE_REQUIRED" ("`change` is required");
         FloorRequired "FLOOR_REQUIRED" ("`floor` is required");
         FloorOfItsOwn "SCHEMA_FLOOR_ELSEWHERE" ("`schema_floor` must be 0 in this request; use \

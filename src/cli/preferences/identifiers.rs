@@ -119,6 +119,7 @@ impl IdentifiersCommand {
                     request_id: request.id(session),
                     namespace: String::new(),
                     identifiers,
+                    region: String::new(),
                 };
                 let response = session.client.link_identifiers(link).await?;
                 let warns = |reason: &str| response.warnings.iter().any(|one| one.reason == reason);

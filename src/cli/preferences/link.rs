@@ -88,6 +88,7 @@ impl PageLinkArgs {
             identifiers: self.subject.identifiers()?,
             minutes: self.minutes,
             for_site: self.for_site,
+            region: String::new(),
         };
         let link = session.client.create_page_link(request).await?;
         let output = &session.output;

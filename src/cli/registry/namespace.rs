@@ -227,6 +227,7 @@ impl ConfigureArgs {
             phone_country: self.phone_country,
             identifier_types: self.identifier_types,
             type_aliases: self.type_aliases,
+            group_types: Vec::new(),
             family_purposes: self.family_purposes,
             devices_inherit: self.devices_inherit,
         };

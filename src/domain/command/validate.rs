@@ -178,7 +178,7 @@ fn check_tokens_by_namespace(by_namespace: &TokensByNamespace) -> Result<(), Rej
 impl LinkIdentifiers {
     fn validate(&self) -> Result<(), Rejection> {
         check_tokens(&self.tokens)?;
-        if self.tokens.len() == 1 {
+        if self.tokens.len() == 1 && self.region.is_none() {
             return Err(Rejection::LinkInvalid { why: "at least two identifiers are required" });
         }
         check_tokens_by_namespace(&self.children)

@@ -1,4 +1,4 @@
-//! Finds the statements that deny a purpose: rules 4, 6, 7 and 8.
+//! Finds the statements that deny a purpose: rules 4, 6, 7 and 8, and the vetoes of groups.
 
 use super::Check;
 use super::people::{Author, Choice, ChoiceKind, Id, Kind, Origin, Role};
@@ -56,6 +56,27 @@ impl<'a> Question<'a> {
                 self.opt_outs_of_attached(denied, &mut add);
             }
         }
+        for group in check.named.iter().copied().filter(|id| check.is_group(*id)) {
+            found.extend(self.vetoes(group).map(|choice| Denial {
+                choice,
+                holder: group,
+                denied: group,
+                purpose,
+                is_inferred: false,
+            }));
+        }
+    }
+
+    /// Returns the statements with which a group denies. Before its type became a group, members
+    /// could write to it. Their opt-ins revoke only their opt-outs.
+    fn vetoes(self, group: Id) -> impl Iterator<Item = &'a Choice> {
+        let is_members =
+            |one: &Choice| one.record.companions().is_some() && !one.record.is_anonymous();
+        let own = self.own_denials(group).filter(|one| one.kind != ChoiceKind::OptIn);
+        own.chain(self.opt_outs(group)).filter(move |denial| {
+            let is_open = denial.origin == Origin::Here && is_members(denial);
+            !self.revoking(group, denial).any(|opt_in| is_open || !is_members(opt_in))
+        })
     }
 
     /// Returns the statements that deny only their own identifier.

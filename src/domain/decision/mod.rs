@@ -10,7 +10,7 @@ pub use denials::Denial;
 pub use people::{Author, Choice, ChoiceKind, Id, Identifier, Kind, Origin, People, Role};
 
 use crate::registry::PurposeId;
-use crate::{EventId, IdentifierType, Millis, Registry};
+use crate::{EventId, IdentifierType, Millis, Purpose, Registry};
 use denials::Question;
 
 /// Some identifiers that are checked together.
@@ -49,7 +49,7 @@ impl<'a> Check<'a> {
     pub fn decide(
         self,
         purpose: PurposeId,
-        denies_by_default: &dyn Fn(Id) -> bool,
+        denies_by_default: &dyn Fn() -> bool,
         suspended_by: &dyn Fn(&Denial<'_>) -> Option<EventId>,
     ) -> Finding<'a> {
         let mut overridden = Vec::new();
@@ -76,10 +76,11 @@ impl<'a> Check<'a> {
         let consent = |id: Id, is_required: bool| {
             if is_overridden(id) { None } else { self.consent(id, purpose, is_required) }
         };
-        let mut lacking = None;
+        let is_required = denies_by_default();
+        let has_only_groups = self.named.iter().all(|id| self.is_group(*id));
+        let mut lacking = self.named.first().copied().filter(|_| is_required && has_only_groups);
         let mut opted_in: Option<(Id, &Choice)> = None;
         for id in self.identifiers(purpose) {
-            let is_required = denies_by_default(id);
             if let Some(own) = consent(id, is_required) {
                 if opted_in.is_none_or(|(_, found)| found.record.recency() < own.record.recency()) {
                     opted_in = Some((id, own));
@@ -170,20 +171,17 @@ impl<'a> Check<'a> {
     }
 
     /// Returns an identifier's newest valid opt-in. If the default is DENY, an opt-in to an
-    /// ancestor does not cover a purpose that has its own consent text or is newer than the opt-in.
+    /// ancestor must [cover](Registry::consent_covers) the purpose.
     pub fn consent(self, id: Id, purpose: PurposeId, is_required: bool) -> Option<&'a Choice> {
-        let registry = self.registry;
         let opt_ins = self.people[id].choices_of(ChoiceKind::OptIn);
         let valid = opt_ins
             .filter(|one| self.is_own_consent(id, one, purpose) && self.is_valid(one, purpose));
         valid.max_by_key(|one| one.record.recency()).filter(|opt_in| {
-            let (since, at) = registry.since(purpose);
-            let mut between = registry.path(purpose).take_while(|step| *step != opt_in.purpose());
+            let is_older =
+                |one: &Purpose| one.since < opt_in.record.revision() && one.since_at <= opt_in.at;
             !is_required
                 || opt_in.purpose() == purpose
-                || opt_in.record.revision() > since
-                    && opt_in.at >= at
-                    && between.all(|step| registry.consent_text(step).is_empty())
+                || self.registry.consent_covers(opt_in.purpose(), purpose, is_older)
         })
     }
 
@@ -286,15 +284,21 @@ impl<'a> Check<'a> {
         self.registry.path(purpose).any(|step| listed.contains(&step))
     }
 
-    /// Returns the named identifiers, without the declared placeholders beside a real address.
+    /// Returns the named identifiers, without groups, and without the declared placeholders beside
+    /// a real address.
     pub fn identifiers(self, purpose: PurposeId) -> impl Iterator<Item = Id> + Clone {
         let is_declared = move |id: Id| {
             self.people[id].role == Role::Placeholder
                 && self.people[id].identifier_type != IdentifierType::PLACEHOLDER
         };
+        let members = move || self.named.iter().copied().filter(move |id| !self.is_group(*id));
         let has_address =
-            move || self.named.iter().any(|id| self.is_address(*id, purpose) && !is_declared(*id));
-        self.named.iter().copied().filter(move |id| !(is_declared(*id) && has_address()))
+            move || members().any(|id| self.is_address(id, purpose) && !is_declared(id));
+        members().filter(move |id| !(is_declared(*id) && has_address()))
+    }
+
+    pub fn is_group(self, id: Id) -> bool {
+        self.people[id].role == Role::Group
     }
 
     fn persons(self) -> impl Iterator<Item = Id> + Clone {
@@ -312,8 +316,17 @@ impl<'a> Check<'a> {
 
     /// Returns the addresses, or else the personal identifiers, or else all.
     pub fn recipients(self, purpose: PurposeId) -> impl Iterator<Item = Id> {
+        self.recipients_by(purpose, Identifier::is_personal)
+    }
+
+    /// Like [`Self::recipients`], with another test for a personal identifier.
+    pub fn recipients_by(
+        self,
+        purpose: PurposeId,
+        is_personal: impl Fn(&Identifier) -> bool + Copy,
+    ) -> impl Iterator<Item = Id> {
         let rank = move |id: Id| {
-            if self.is_address(id, purpose) { 2 } else { u8::from(self.people[id].is_personal()) }
+            if self.is_address(id, purpose) { 2 } else { u8::from(is_personal(&self.people[id])) }
         };
         let best = self.identifiers(purpose).map(rank).max();
         self.identifiers(purpose).filter(move |id| Some(rank(*id)) == best)

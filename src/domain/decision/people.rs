@@ -54,6 +54,8 @@ pub enum Role {
     Shared,
     /// Linked to nobody.
     Placeholder,
+    /// Several people, such as a workspace. It is linked to nobody, and can only deny.
+    Group,
 }
 
 impl Role {

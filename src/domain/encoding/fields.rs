@@ -31,7 +31,7 @@ use crate::{
     monitor::{ReportViolations, Sample, Violations},
     names::{Namespace, Principal, PurposeName, ServiceName},
     person_erasure::{ErasePerson, Erasure, EventCounts, Removal, RestateOptOuts, Tally},
-    purpose::{EarlierText, Purpose},
+    purpose::{DefaultOrigin, EarlierText, Purpose},
     region::Region,
     token::SubjectToken,
     usage::{MistakeCount, MistakeSource, OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage},
@@ -44,14 +44,33 @@ messages! {
     }
     Purpose = leaf::Purpose {
         name, description, default_deny, essential, schema_version, also_denied_by, since,
-        removed, former_names, regions, consent_text, consent_since, earlier_texts, deciding_type;
-        since_at = since_ms
+        removed, former_names, regions, consent_text, consent_since, earlier_texts, deciding_type,
+        origin; since_at = since_ms
     }
     EarlierText = leaf::EarlierText { text, after, until }
     Member = leaf::Member { node_id, peer_address, voter }
     ReplaceKey = leaf::NodeKey { node_id, public_key }
     Evidence = persisted::Evidence { statement, ip_address, user_agent }
     WrappedKey = persisted::WrappedKey { under, nonce, wrapped }
+}
+
+/// The default value is omitted, so that a purpose from before feature level 20 keeps its bytes.
+impl Stored<Option<leaf::DefaultOrigin>> for DefaultOrigin {
+    fn store(&self) -> Option<leaf::DefaultOrigin> {
+        let Self { follows_parent, ref regions, is_lenient } = *self;
+        (*self != Self::default()).then(|| leaf::DefaultOrigin {
+            follows_parent,
+            regions: regions.store(),
+            is_lenient,
+        })
+    }
+
+    fn load(stored: &Option<leaf::DefaultOrigin>) -> Result<Self, DecodeError> {
+        let Some(leaf::DefaultOrigin { follows_parent, ref regions, is_lenient }) = *stored else {
+            return Ok(Self::default());
+        };
+        Ok(Self { follows_parent, regions: Stored::load(regions)?, is_lenient })
+    }
 }
 
 // Events, encoded as journal leaves. The `direct` module must agree with this mapping.
@@ -132,7 +151,9 @@ pairs! {
 
 // Other commands.
 messages! {
-    LinkIdentifiers = persisted::LinkIdentifiers { request_id, namespace, tokens, children }
+    LinkIdentifiers = persisted::LinkIdentifiers {
+        request_id, namespace, tokens, children, region, may_allow
+    }
     BackfillLinks = persisted::BackfillLinks { after, to, persons, spread_until }
     ReportSignal = persisted::ReportSignal {
         request_id, namespace, tokens, signal, schema_version, service, children, opaque_key

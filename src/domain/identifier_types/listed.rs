@@ -14,13 +14,18 @@ impl TypeRules {
             |name: &str| all.settings.get(all.namespaces.iter().position(|other| other == name)?);
         let table = |name: &str| {
             let settings = settings(name)?;
-            let types =
-                TypeSettings::parse(&settings.identifier_types, &settings.type_aliases).ok()?;
+            let types = TypeSettings::parse(
+                &settings.identifier_types,
+                &settings.type_aliases,
+                &settings.group_types,
+            )
+            .ok()?;
             let linked =
                 settings.linked_types.iter().filter(|name| !BUILT_IN.contains(&name.as_str()));
             let mut table = NamespaceTypes::default();
             table.declared = types.declared.unwrap_or_default();
             table.aliases = types.aliases.unwrap_or_default();
+            table.groups = types.groups.unwrap_or_default();
             table.linked = linked.filter_map(|name| IdentifierType::parse(name).ok()).collect();
             let entries = written.iter().filter(|entry| entry.namespace == name);
             for label in entries.flat_map(|entry| &entry.types) {

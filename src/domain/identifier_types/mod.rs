@@ -1,6 +1,7 @@
 //! A namespace's identifier types: those that it declares, their aliases, and those that have been
 //! written. Nodes and gates use them to detect mistakes in requests.
 
+mod groups;
 mod label;
 mod listed;
 mod mistake;

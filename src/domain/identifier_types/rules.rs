@@ -11,6 +11,7 @@ use crate::{limits, names::IdentifierType};
 pub struct NamespaceTypes {
     pub declared: Vec<IdentifierType>,
     pub aliases: Vec<TypeAlias>,
+    pub groups: Vec<IdentifierType>,
     /// The custom types in the setting `linked_types`.
     pub linked: Vec<IdentifierType>,
     /// Whether the namespace may have issued tokens under a parent that it no longer has.
@@ -26,6 +27,7 @@ impl NamespaceTypes {
         TypeSettings {
             declared: Some(self.declared.clone()).filter(|list| !list.is_empty()),
             aliases: Some(self.aliases.clone()).filter(|list| !list.is_empty()),
+            groups: Some(self.groups.clone()).filter(|list| !list.is_empty()),
         }
     }
 
@@ -101,7 +103,7 @@ impl TypeRules {
         self.is_complete && !self.own.as_ref().is_some_and(|own| own.has_left_parent)
     }
 
-    fn tables(&self) -> impl Iterator<Item = &NamespaceTypes> + Clone {
+    pub(super) fn tables(&self) -> impl Iterator<Item = &NamespaceTypes> + Clone {
         self.own.as_deref().into_iter().chain(self.parent.as_deref())
     }
 
@@ -113,9 +115,11 @@ impl TypeRules {
         self.tables().flat_map(|table| &table.aliases)
     }
 
-    /// Returns whether both have the same declared types and aliases.
+    /// Returns whether both have the same declared types, aliases and groups.
     pub fn has_same_settings(&self, other: &Self) -> bool {
-        self.declared() == other.declared() && self.aliases().eq(other.aliases())
+        self.declared() == other.declared()
+            && self.aliases().eq(other.aliases())
+            && self.groups().eq(other.groups())
     }
 
     /// Returns the names that aliases connect with `name`, directly or through each other.
@@ -138,7 +142,7 @@ impl TypeRules {
     }
 
     /// Returns whether `test` holds for a type, the type that it is a hash of, or their aliases.
-    fn any_name(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
+    pub(super) fn any_name(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
         iter::once(name).chain(hashed_type(name)).any(|name| {
             test(name) || self.other_names(name).iter().any(|other| test(other.as_str()))
         })
@@ -155,7 +159,7 @@ impl TypeRules {
 
     /// Returns whether checks and opt-ins may use a type.
     pub(crate) fn accepts(&self, name: &str) -> bool {
-        self.declared().is_empty() || self.is_declared(name)
+        self.declared().is_empty() || self.is_declared(name) || self.is_group(name)
     }
 
     pub(crate) fn is_written(&self, name: &str) -> bool {
@@ -172,7 +176,7 @@ impl TypeRules {
     pub(super) fn configured(&self) -> impl Iterator<Item = &str> + Clone {
         let listed = self.tables().flat_map(|table| table.declared.iter().chain(&table.linked));
         let joined = self.aliases().flat_map(|one| [&one.target, &one.alias]);
-        listed.chain(joined).map(IdentifierType::as_str)
+        listed.chain(joined).chain(self.groups()).map(IdentifierType::as_str)
     }
 
     fn written_names(&self) -> impl Iterator<Item = &str> + Clone {

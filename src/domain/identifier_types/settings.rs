@@ -1,4 +1,4 @@
-//! The namespace settings `identifier_types` and `type_aliases`.
+//! The namespace settings `identifier_types`, `type_aliases` and `group_types`.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ use crate::{
 
 /// The entries that stand for an empty list, because an empty field leaves a setting unchanged.
 const ANY_TYPE: &str = "any";
-const NO_ALIAS: &str = "none";
+const NO_ENTRY: &str = "none";
 
 /// Another name for an identifier type.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,22 +39,29 @@ impl fmt::Display for TypeAlias {
     }
 }
 
-/// The declared types and the aliases. In an update, `None` keeps the current value.
+/// The declared types, the aliases and the groups. In an update, `None` keeps the current value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TypeSettings {
     /// The only types that checks and opt-ins may use. An empty list accepts every type.
     pub declared: Option<Vec<IdentifierType>>,
     pub aliases: Option<Vec<TypeAlias>>,
+    /// The types whose identifiers stand for groups of people.
+    pub groups: Option<Vec<IdentifierType>>,
 }
 
 impl TypeSettings {
-    pub fn parse(declared: &[String], aliases: &[String]) -> Result<Self, Rejection> {
+    pub fn parse(
+        declared: &[String],
+        aliases: &[String],
+        groups: &[String],
+    ) -> Result<Self, Rejection> {
         if declared.len() > limits::MAX_DECLARED_TYPES {
             return Err(invalid("`identifier_types` must have at most 64 entries"));
         }
         Ok(Self {
             declared: parse_list(declared, ANY_TYPE, IdentifierType::parse)?,
-            aliases: parse_list(aliases, NO_ALIAS, TypeAlias::parse)?,
+            aliases: parse_list(aliases, NO_ENTRY, TypeAlias::parse)?,
+            groups: parse_list(groups, NO_ENTRY, IdentifierType::parse)?,
         })
     }
 
@@ -65,12 +72,16 @@ impl TypeSettings {
 
     /// Returns the value of the `type_aliases` field.
     pub fn alias_names(&self) -> Vec<String> {
-        format_list(self.aliases.as_deref(), NO_ALIAS)
+        format_list(self.aliases.as_deref(), NO_ENTRY)
+    }
+
+    /// Returns the value of the `group_types` field.
+    pub fn group_names(&self) -> Vec<String> {
+        format_list(self.groups.as_deref(), NO_ENTRY)
     }
 
     pub fn is_empty(&self) -> bool {
-        let Self { declared, aliases } = self;
-        declared.is_none() && aliases.is_none()
+        *self == Self::default()
     }
 
     pub fn validate(&self) -> Result<(), Rejection> {
@@ -81,6 +92,13 @@ impl TypeSettings {
         let is_misplaced_hash = |one: &TypeAlias| {
             hashed_type(one.target.as_str()).is_some()
                 || hashed_type(one.alias.as_str()).is_some_and(|name| name != one.target.as_str())
+        };
+        let groups = self.groups.as_deref().unwrap_or_default();
+        let is_reserved = |name: &IdentifierType| {
+            BUILT_IN.contains(&name.as_str())
+                || hashed_type(name.as_str()).is_some()
+                || [IdentifierType::NONE, IdentifierType::PLACEHOLDER, IdentifierType::PADDED]
+                    .contains(name)
         };
         Err(invalid(if declared.iter().any(|name| name.as_str() == ANY_TYPE) {
             "`any` must be the only entry of `identifier_types`"
@@ -99,6 +117,12 @@ impl TypeSettings {
              target"
         } else if aliases.iter().any(is_misplaced_hash) {
             "a `sha256_` type can only be an alias of the hashed type, as in `sha256_email=email`"
+        } else if groups.len() > limits::MAX_GROUP_TYPES
+            || has_duplicates(groups, IdentifierType::as_str)
+        {
+            "`group_types` must have at most 16 entries, and no duplicates"
+        } else if groups.iter().any(is_reserved) {
+            "only a custom type, such as `workspace`, can be in `group_types`"
         } else {
             return Ok(());
         }))
@@ -110,12 +134,13 @@ impl Stored<Option<leaf::TypeSettings>> for TypeSettings {
         (!self.is_empty()).then(|| leaf::TypeSettings {
             declared: self.declared_names(),
             aliases: self.alias_names(),
+            groups: self.group_names(),
         })
     }
 
     fn load(stored: &Option<leaf::TypeSettings>) -> Result<Self, DecodeError> {
         stored.as_ref().map_or(Ok(Self::default()), |stored| {
-            Self::parse(&stored.declared, &stored.aliases)
+            Self::parse(&stored.declared, &stored.aliases, &stored.groups)
                 .or(Err(DecodeError::Damaged("TypeSettings")))
         })
     }

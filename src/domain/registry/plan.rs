@@ -12,10 +12,13 @@ use crate::{IdentifierType, Millis, Principal, PurposeName, Rejection, Revision,
 pub struct PurposePlan {
     /// The resulting purpose, including its schema version.
     pub(crate) purpose: Purpose,
+    /// The descendants whose defaults change with it, parents first.
+    pub(crate) followers: Vec<Purpose>,
     /// Whether the change would allow processing that is currently denied. Such a change requires
     /// two-person approval.
     pub(crate) widens: bool,
-    /// Whether the change returns to an earlier consent text, whose consents then count again.
+    /// Whether earlier consents allow more after the change, as after a return to an earlier
+    /// consent text.
     pub(crate) revives_consents: bool,
     /// Whether the change gives an existing purpose the deciding type that it has in a new cluster.
     pub(crate) sets_usual_type: bool,
@@ -29,10 +32,24 @@ impl PurposePlan {
             || (self.revives_consents || self.sets_usual_type) && !principal.is_sole_operator()
     }
 
+    /// Relates the purpose's defaults to those of its ancestors and descendants.
+    pub(crate) fn relate_defaults(&mut self, registry: &Registry) -> Result<(), Rejection> {
+        let current = registry.get(&self.purpose.name);
+        if current.is_none_or(|current| !has_same_meaning(current, &self.purpose)) {
+            registry.compare_defaults(&mut self.purpose)?;
+        }
+        self.revives_consents |= registry.extends_consents(&self.purpose);
+        self.followers = registry.followers_of(&self.purpose)?;
+        let allows_more =
+            |next: &Purpose| registry.get(&next.name).is_some_and(|old| next.allows_more_than(old));
+        self.widens |= self.followers.iter().any(allows_more);
+        Ok(())
+    }
+
     /// Records the consent text of `current` if the plan replaces it.
     pub(crate) fn remember_text(&mut self, current: &Purpose) {
         let Purpose { consent_text, consent_since, earlier_texts, .. } = &mut self.purpose;
-        self.revives_consents = *consent_text != current.consent_text
+        self.revives_consents |= *consent_text != current.consent_text
             && earlier_texts.iter().any(|earlier| earlier.text == *consent_text);
         if *consent_since != current.consent_since {
             let text = current.consent_text.clone();
@@ -62,7 +79,7 @@ impl Registry {
         let current = self.get(&put.name);
         // Sort the regions so that comparisons do not depend on their order.
         let regions: BTreeMap<_, _> = put.regions.iter().copied().collect();
-        let put = &Purpose {
+        let mut put = Purpose {
             name: match current {
                 Some(current) => current.name.clone(),
                 None => self.canonical_name(&put.name)?,
@@ -72,6 +89,9 @@ impl Registry {
             regions: regions.into_iter().collect(),
             ..put.clone()
         };
+        put.origin.is_lenient = current.is_some_and(|current| current.origin.is_lenient);
+        self.complete_defaults(&mut put)?;
+        let put = &put;
         let plan = self.plan_resolved(put, at, atlas)?;
         if !put.also_denied_by.is_empty()
             && let Some(plan) = &plan
@@ -144,12 +164,14 @@ impl Registry {
         let Purpose {
             name,
             description,
-            default_deny,
             essential,
             also_denied_by,
-            regions,
             consent_text,
             deciding_type,
+            // Compared by `has_same_meaning`.
+            default_deny: _,
+            regions: _,
+            origin: _,
             schema_version: _,
             since: _,
             since_at: _,
@@ -173,9 +195,7 @@ impl Registry {
         {
             return Err(Rejection::EssentialMisplaced { purpose: child.name.to_string() });
         }
-        let same_meaning = current.default_deny == *default_deny
-            && current.essential == *essential
-            && current.regions == *regions;
+        let same_meaning = has_same_meaning(current, put);
         if same_meaning
             && current.consent_text == *consent_text
             && current.description == *description
@@ -193,6 +213,7 @@ impl Registry {
         let is_usual = put.deciding_type == usual_deciding_type(put.name.as_str());
         Ok(Some(PurposePlan {
             widens: allows_more(current, put, atlas) || sets_type && !is_usual,
+            followers: Vec::new(),
             revives_consents: false,
             sets_usual_type: sets_type && is_usual,
             purpose: Purpose {
@@ -232,6 +253,7 @@ impl Registry {
                 || self.allows_more_than_ancestor(put, atlas)
                 || sets_deciding_type(self.deciding_type(parent), put)
                 || removed.is_some_and(|previous| allows_more(&previous, put, atlas)),
+            followers: Vec::new(),
             revives_consents: false,
             sets_usual_type: false,
             purpose: Purpose {
@@ -268,6 +290,11 @@ impl Registry {
     }
 }
 
+fn has_same_meaning(current: &Purpose, put: &Purpose) -> bool {
+    (current.default_deny, current.essential, &current.regions, &current.origin)
+        == (put.default_deny, put.essential, &put.regions, &put.origin)
+}
+
 /// Returns the new value of `consent_since` after applying `put` at `revision`. Setting a consent
 /// text for the first time leaves the value unchanged.
 fn consent_since(current: &Purpose, put: &Purpose, revision: Revision) -> Revision {
@@ -294,6 +321,8 @@ fn allows_more(current: &Purpose, put: &Purpose, atlas: Atlas) -> bool {
         // Compared by `allows_more_in`.
         default_deny: _,
         regions: _,
+        // Compared by `PurposePlan::relate_defaults`.
+        origin: _,
         // Compared by `sets_deciding_type`.
         deciding_type: _,
         name: _,

@@ -20,6 +20,7 @@ fn new_purpose(name: &str) -> Purpose {
         consent_text: String::new(),
         consent_since: 0,
         earlier_texts: Vec::new(),
+        origin: crate::DefaultOrigin::default(),
         deciding_type: None,
     }
 }

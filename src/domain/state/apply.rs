@@ -30,6 +30,8 @@ impl State {
     /// overrides and imports that have expired by that time.
     pub fn apply(&mut self, command: &Command) -> Applied {
         self.observe_clock(command.received_at);
+        let personal = self.without_groups(command);
+        let command = personal.as_ref().unwrap_or(command);
         let mut apply = Apply { state: self, command, events: Vec::with_capacity(1) };
         apply.end_overrides();
         apply.end_idle_imports();

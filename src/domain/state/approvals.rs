@@ -94,8 +94,11 @@ impl Apply<'_> {
         match pending.change.clone() {
             ProposedChange::Unlink(unlink) => self.unlink(&unlink, event),
             ProposedChange::Settings(settings) => self.apply_approved_settings(&settings, event),
+            ProposedChange::Purpose(put) => {
+                let followers = state.plan_purpose(&put)?.map_or_default(|plan| plan.followers);
+                self.record_purpose(event, followers)
+            }
             ProposedChange::Override(_)
-            | ProposedChange::Purpose(_)
             | ProposedChange::SchemaFloor(_)
             | ProposedChange::UndoImport(_) => self.record_and_reply(Some(event)),
         }
@@ -321,6 +324,7 @@ impl State {
                     consent_since: current.consent_since,
                     earlier_texts: Vec::new(),
                     deciding_type: current.deciding_type,
+                    origin: current.origin,
                 })
             }
             ProposedChange::SchemaFloor(floor) => {
@@ -355,6 +359,7 @@ impl State {
                     types: crate::TypeSettings {
                         declared: settings.types.declared.as_ref().and(current.types.declared),
                         aliases: settings.types.aliases.as_ref().and(current.types.aliases),
+                        groups: settings.types.groups.as_ref().and(current.types.groups),
                     },
                     family_purposes: crate::FamilyPurposes(
                         settings.family_purposes.0.as_ref().and(current.family_purposes.0),

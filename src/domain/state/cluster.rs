@@ -146,6 +146,9 @@ impl Apply<'_> {
             self.record(Event { id, ..self.event(EventKind::FeatureLevel, detail) })?;
             self.state.start_tracking_repeats(before);
             self.state.start_link_backfill(before);
+            if self.state.has_gained(Feature::ParentDefaults, before) {
+                self.record_derived_purposes(self.state.registry.with_origins())?;
+            }
         }
         Ok(self.done())
     }
@@ -164,6 +167,11 @@ fn initial_purposes(create: &Create) -> Result<Vec<Purpose>, Rejection> {
         }
         if let Some(plan) = registry.plan(purpose, at, Atlas::Current)? {
             registry.put(Purpose { schema_version: FIRST_SCHEMA_VERSION, ..plan.purpose })?;
+        }
+    }
+    if create.feature_level >= Feature::ParentDefaults.level() {
+        for purpose in registry.with_origins() {
+            registry.put(purpose)?;
         }
     }
     Ok(registry.in_order().cloned().collect())

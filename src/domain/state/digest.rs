@@ -13,6 +13,7 @@ use crate::{
     ids::{EventId, RequestId},
     names::{IdentifierType, ListName, Namespace, PurposeName},
     purpose::Purpose,
+    region::Region,
     token::{SubjectToken, first_half},
 };
 
@@ -63,6 +64,7 @@ impl PartHasher {
             regions,
             consent_text,
             deciding_type,
+            origin,
             schema_version: _,
             since: _,
             since_at: _,
@@ -79,6 +81,8 @@ impl PartHasher {
         };
         // A consent text contains no space.
         let deciding_type = deciding_type.as_ref().map(|name| format!("type {name}"));
+        let inherited = origin.regions.iter().map(Region::as_str).collect::<Vec<_>>().join(" ");
+        let inherited = origin.follows_parent.then(|| format!("follows {inherited}"));
         regions
             .iter()
             .fold(parts, |parts, (region, denies)| {
@@ -86,6 +90,7 @@ impl PartHasher {
             })
             .optional_part(consent_text)
             .optional_part(&deciding_type.unwrap_or_default())
+            .optional_part(&inherited.unwrap_or_default())
     }
 
     fn settings(self, settings: &NamespaceSettings) -> Self {
@@ -96,7 +101,7 @@ impl PartHasher {
             ask_again_after_days,
             parent,
             phone_country,
-            types: types @ TypeSettings { declared: _, aliases: _ },
+            types: types @ TypeSettings { declared: _, aliases: _, groups: _ },
             family_purposes,
             devices_inherit,
         } = settings;
@@ -106,6 +111,7 @@ impl PartHasher {
         let country = phone_country.map(|country| country.to_string());
         let declared = types.declared_names().into_iter();
         let aliases = types.alias_names().into_iter();
+        let groups = types.group_names().into_iter();
         let family = family_purposes.entries().into_iter();
         linked_types
             .iter()
@@ -118,6 +124,7 @@ impl PartHasher {
             .optional_part(&aliases.map(|alias| alias + ";").collect::<String>())
             .optional_part(&family.map(|purpose| purpose + " ").collect::<String>())
             .optional_part(&devices_inherit.map_or_default(|on| format!("devices={on}")))
+            .optional_part(&groups.map(|name| name + "/").collect::<String>())
     }
 
     /// Adds the ID and kind of a proposed change.
@@ -177,7 +184,8 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
         }
         Body::ExportEvidenceKeys(export) => (export.request_id, parts(15)),
         Body::LinkIdentifiers(link) => {
-            (link.request_id, parts(13).subject(&link.namespace, &link.tokens))
+            let parts = parts(13).subject(&link.namespace, &link.tokens);
+            (link.request_id, parts.optional_part(link.region.as_ref().map_or("", Region::as_str)))
         }
         Body::RemovePurpose(remove) => (remove.request_id, parts(20).part(remove.purpose.as_str())),
         Body::RemoveNamespace(remove) => {

@@ -144,7 +144,7 @@ impl IdentifierRef<'_> {
 impl Tokenizer<'_> {
     /// Keeps the placeholders among several identifiers from affecting other people. Removes an
     /// all-zero ID beside a real identifier, and gives any other placeholder a type that is not
-    /// linked. Its token stays the same, so it still matches.
+    /// linked. Its token stays the same, so it still matches. A group is never linked, so it stays.
     ///
     /// `identifiers` yields the identifiers of `tokens`, if they are available.
     pub fn isolate_placeholders<'i>(
@@ -155,6 +155,7 @@ impl Tokenizer<'_> {
         if SubjectToken::identifiers(tokens).nth(1).is_none() {
             return;
         }
+        let mut has_real = false;
         let kinds = SubjectToken::identifiers(tokens).flat_map(|group| {
             let SubjectToken { identifier_type, token, .. } = &group[0];
             let kind = match identifiers.next() {
@@ -172,10 +173,12 @@ impl Tokenizer<'_> {
                     self.key.token(self.namespace, identifier_type, hash).bytes == token.bytes
                 }),
             };
-            std::iter::repeat_n(kind, group.len())
+            let is_group = self.types.is_group(identifier_type.as_str());
+            has_real |= kind.is_none() && !is_group;
+            std::iter::repeat_n(kind.filter(|_| !is_group), group.len())
         });
         let kinds: SmallVec<_, 16> = kinds.collect();
-        let (has_real, mut kinds) = (kinds.contains(&None), kinds.into_iter());
+        let mut kinds = kinds.into_iter();
         tokens.retain_mut(|subject| {
             let kind = kinds.next().flatten();
             if kind.is_some() {

@@ -254,6 +254,7 @@ pub fn settings(settings: &NamespaceSettings) -> String {
         type_aliases,
         family_purposes,
         devices_inherit,
+        group_types,
     } = settings;
     let clauses = [
         (!gpc_purposes.is_empty()).then(|| {
@@ -284,6 +285,11 @@ pub fn settings(settings: &NamespaceSettings) -> String {
             "" => None,
             "none" => Some("the namespace has no type aliases".to_owned()),
             aliases => Some(format!("the type aliases are {aliases}")),
+        },
+        match &*group_types.join(", ") {
+            "" => None,
+            "none" => Some("the namespace has no group types".to_owned()),
+            types => Some(format!("the group types are {types}")),
         },
         match &*family_purposes.join(", ") {
             "" => None,

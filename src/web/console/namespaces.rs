@@ -293,6 +293,7 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
         phone_country: fields.get("country").to_uppercase(),
         identifier_types: list_or("identifier_types", &current.identifier_types, "any"),
         type_aliases: list_or("type_aliases", &current.type_aliases, "none"),
+        group_types: Vec::new(),
         family_purposes: list_or("family_purposes", &current.family_purposes, "none"),
         devices_inherit: devices_inherit(fields),
     });

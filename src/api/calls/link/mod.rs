@@ -187,6 +187,7 @@ impl Api {
             _ => return Err(Input::MinutesInvalid.into()),
         };
         let namespace = convert::namespace(&request.namespace)?;
+        let region = convert::region(&request.region)?;
         // Require the caller to have every permission that the link grants. Otherwise, a caller
         // could escalate its privileges by creating a link and then opening it.
         for permission in page_link_permissions(request.for_site) {
@@ -198,7 +199,7 @@ impl Api {
             GetTokensRequest { namespace: namespace.to_string(), identifiers: request.identifiers };
         subject.identifiers = self.get_tokens(call, subject.clone()).await?.tokens;
         let expires_at = Millis(self.authority().time_for_ids().0 + u64::from(minutes) * 60_000);
-        let mut link = PageLink { subject, expires_at, for_site: request.for_site };
+        let mut link = PageLink { subject, expires_at, for_site: request.for_site, region };
         let key = &self.parts().opt_in_link_key;
         let sign = |link: &PageLink| key.sign_page(link);
         let path = signed_path(&mut link, sign, |link| {

@@ -105,6 +105,7 @@ fn may_change_rules(kind: EventKind) -> bool {
         | EventKind::Released
         | EventKind::Repeated
         | EventKind::Linked
+        | EventKind::Region
         | EventKind::Violation
         | EventKind::Anomaly
         | EventKind::EventsRemoved => false,
@@ -130,7 +131,6 @@ fn may_change_rules(kind: EventKind) -> bool {
         | EventKind::Restored
         | EventKind::EvidenceRead
         | EventKind::EvidenceKeysExported
-        | EventKind::Region
         | EventKind::TimeReset => true,
     }
 }

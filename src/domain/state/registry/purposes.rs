@@ -15,7 +15,7 @@ use crate::{
     ids::{Millis, Revision},
     names::PurposeName,
     outcome::{CommandOutcome, Reply},
-    purpose::Purpose,
+    purpose::{DefaultOrigin, Purpose},
     registry::{PurposeId, PurposePlan, Registry},
     rejection::Rejection,
     state::{
@@ -80,6 +80,9 @@ impl State {
         let current = if put.essential { None } else { self.registry.get(&put.name) };
         let deciding_type = put.deciding_type.clone().or_else(|| current?.deciding_type.clone());
         let put = &Purpose { deciding_type, ..put.clone() };
+        if put.origin.follows_parent {
+            self.require(Feature::ParentDefaults)?;
+        }
         let Some(mut plan) = self.registry.plan(put, at, self.atlas())? else {
             return Ok(None);
         };
@@ -95,6 +98,9 @@ impl State {
             && let Some(current) = self.registry.get(&put.name)
         {
             plan.remember_text(current);
+        }
+        if self.supports(Feature::ParentDefaults) {
+            plan.relate_defaults(&self.registry)?;
         }
         Ok(Some(plan))
     }
@@ -178,6 +184,7 @@ impl State {
                 since_at: _,
                 consent_since: _,
                 earlier_texts,
+                origin,
             } = purpose;
             let parts: [&[u8]; 6] = [
                 &id.to_be_bytes(),
@@ -197,7 +204,8 @@ impl State {
                 || !regions.is_empty()
                 || !consent_text.is_empty()
                 || !earlier_texts.is_empty()
-                || deciding_type.is_some();
+                || deciding_type.is_some()
+                || *origin != DefaultOrigin::default();
             if has_extended_fields {
                 sum.add_stored::<leaf::Purpose>(RowTag::PurposeExtension, purpose);
             }
@@ -226,6 +234,7 @@ impl Apply<'_> {
             also_denied_by,
             regions,
             consent_text,
+            origin,
             // Kept by `plan_purpose`.
             deciding_type: _,
             description: _,
@@ -244,25 +253,39 @@ impl Apply<'_> {
             if also_denied_by.is_empty() {
                 also_denied_by.clone_from(&existing.also_denied_by);
             }
-            if regions.is_empty() {
+            if regions.is_empty() && !origin.follows_parent {
                 regions.clone_from(&existing.regions);
             }
             if consent_text.is_empty() {
                 consent_text.clone_from(&existing.consent_text);
             }
         }
-        let event = match self.state.plan_purpose(&purpose)? {
+        let mut reply = match self.state.plan_purpose(&purpose)? {
             Some(plan) if plan.needs_approval(&self.command.principal) => {
                 let change = format!("the purpose `{}`", purpose.name);
                 return Err(Rejection::WidensAllow { what: change });
             }
-            plan => plan.map(|plan| self.purpose_event(plan.purpose)),
+            Some(plan) => self.record_purpose(self.purpose_event(plan.purpose), plan.followers)?,
+            None => self.record_and_reply(None)?,
         };
-        let mut reply = self.record_and_reply(event)?;
         if let CommandOutcome::Registry { purpose, .. } = &mut reply {
             *purpose = self.state.registry.get(&put.purpose.name).cloned();
         }
         Ok(reply)
+    }
+
+    /// Records the event of a purpose, and one for each descendant that changes with it.
+    pub fn record_purpose(&mut self, event: Event, followers: Vec<Purpose>) -> Reply {
+        let event_id = Some(self.record(event)?);
+        self.record_derived_purposes(followers)?;
+        let revision = self.state.revision;
+        Ok(CommandOutcome::Registry { event_id, revision, changed: true, purpose: None })
+    }
+
+    pub fn record_derived_purposes(&mut self, purposes: Vec<Purpose>) -> Result<(), Rejection> {
+        purposes.into_iter().try_for_each(|purpose| {
+            self.record(Event { id: self.derived_id(), ..self.purpose_event(purpose) }).map(drop)
+        })
     }
 
     pub fn rename_purpose(&mut self, rename: &RenamePurpose) -> Reply {

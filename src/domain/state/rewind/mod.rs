@@ -94,7 +94,13 @@ impl Rewind {
                     })?;
                 }
 
-                self.append(Event { detail, ..event })?;
+                let level = self.restored.feature_level();
+                self.append(Event { detail, ..event.clone() })?;
+                if self.restored.has_gained(Feature::ParentDefaults, level) {
+                    self.derive(&event, |apply| {
+                        apply.record_derived_purposes(apply.state.registry.with_origins())
+                    })?;
+                }
             }
         }
         Ok(mem::take(&mut self.events))

@@ -7,7 +7,7 @@ use crate::{
     change::{FamilyPurposes, NamespaceSettings, Parent},
     event::{Detail, Event, EventKind},
     names::{IdentifierType, Namespace, PurposeName},
-    purpose::Purpose,
+    purpose::{DefaultOrigin, Purpose},
     rejection::Rejection,
     state::State,
 };
@@ -115,6 +115,8 @@ impl State {
             types: crate::TypeSettings {
                 declared: declared.filter(|list| !list.is_empty()),
                 aliases: (!added.is_empty()).then_some(aliases),
+                // Declaring a group can allow, and so can removing one.
+                groups: None,
             },
             family_purposes: FamilyPurposes(family),
             devices_inherit: (later.devices_inherit > current.devices_inherit).then_some(true),
@@ -151,6 +153,7 @@ impl State {
             since_at: _,
             removed: _,
             regions: _,
+            origin: _,
         } = later;
         let revision = self.revision + 1;
         let also_denied_by: Vec<PurposeName> = also_denied_by
@@ -171,6 +174,7 @@ impl State {
                 consent_since: 0,
                 earlier_texts: Vec::new(),
                 deciding_type: deciding_type.as_ref().map(|_| IdentifierType::NONE),
+                origin: DefaultOrigin::default(),
                 ..later.clone()
             });
         };
@@ -195,12 +199,23 @@ impl State {
                 stricter.also_denied_by.push(other);
             }
         }
-        if stricter.allows_more_in(self.atlas(), later) {
+        let is_tightened = stricter.allows_more_in(self.atlas(), later);
+        if is_tightened {
             stricter.tighten_defaults(self.atlas(), later);
+        }
+        let is_redefined =
+            later.denies(None) && (*since == event.revision || later.since_at > current.since_at);
+        let both_follow = current.only_follows() && later.only_follows();
+        if both_follow {
+            // The parent has been tightened in the same way.
+            stricter.origin.regions = stricter.regions.iter().map(|(region, _)| *region).collect();
+        } else if is_tightened || is_redefined {
+            let is_lenient = current.is_lenient() && later.is_lenient();
+            stricter.origin = DefaultOrigin { is_lenient, ..DefaultOrigin::default() };
         }
         // Update `since` if the purpose is no longer essential, or if it was redefined and is
         // denied by default. Earlier opt-ins for its ancestors then no longer cover the purpose.
-        if current.essential || *since == event.revision && later.denies(None) {
+        if current.essential || is_redefined || is_tightened && !both_follow {
             stricter.since = revision;
             stricter.since_at = event.received_at;
         }

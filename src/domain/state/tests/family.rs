@@ -189,6 +189,8 @@ impl Family {
             namespace: ns(name),
             tokens: self.tokens(name, who),
             children: Vec::new(),
+            region: None,
+            may_allow: false,
         };
         self.send(Body::LinkIdentifiers(link)).is_ok()
     }

@@ -25,7 +25,7 @@ fn update(
         request_id: harness.next_request_id(),
         settings: NamespaceSettings {
             parent: parent.map(|name| Parent::parse(name).unwrap()),
-            types: TypeSettings::parse(&[], alias.map(str::to_owned).as_slice()).unwrap(),
+            types: TypeSettings::parse(&[], alias.map(str::to_owned).as_slice(), &[]).unwrap(),
             ..unchanged_settings(Namespace::default_namespace())
         },
     }

@@ -234,6 +234,8 @@ fn backdated_row_keeps_later_opt_in() {
         namespace: Namespace::default_namespace(),
         tokens: subjects(&[1, 3]),
         children: Vec::new(),
+        region: None,
+        may_allow: false,
     };
     harness.send(Body::LinkIdentifiers(link)).unwrap();
     assert_eq!(harness.reason(&[1], "marketing.email"), Reason::OptedIn);

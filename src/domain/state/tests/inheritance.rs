@@ -337,6 +337,8 @@ fn link_in_parent_reaches_earlier_hash_in_child() {
         namespace: ns("co"),
         tokens: family.tokens("co", who),
         children: vec![(ns("a"), family.tokens("a", who))],
+        region: None,
+        may_allow: false,
     };
     family.send(Body::LinkIdentifiers(link)).unwrap();
     assert_eq!(family.denied("ada@"), "a");

@@ -10,6 +10,8 @@ fn link(harness: &mut StateHarness, numbers: &[u8]) -> Reply {
         namespace: Namespace::default_namespace(),
         tokens: subjects(numbers),
         children: Vec::new(),
+        region: None,
+        may_allow: false,
     }))
 }
 
@@ -160,6 +162,8 @@ fn devices_are_not_linked_by_default() {
         namespace: Namespace::default_namespace(),
         tokens: vec![subject(2), device],
         children: Vec::new(),
+        region: None,
+        may_allow: false,
     }));
     link.unwrap();
     assert_eq!(harness.reason(&[2], "sale"), Reason::DefaultAllow);

@@ -165,6 +165,8 @@ fn only_unused_namespace_can_be_removed() {
         namespace: Namespace::parse("linked").unwrap(),
         tokens: subjects(&[1, 2]),
         children: Vec::new(),
+        region: None,
+        may_allow: false,
     };
     harness.send(Body::LinkIdentifiers(link)).unwrap();
     harness.state = restored(&harness);

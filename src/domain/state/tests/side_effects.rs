@@ -95,6 +95,8 @@ fn report_joined_accounts(mut harness: StateHarness, shared: u8) {
         namespace: Namespace::default_namespace(),
         tokens: tokens(&[106, 2]),
         children: Vec::new(),
+        region: None,
+        may_allow: false,
     };
     assert!(is_joined(harness.send(Body::LinkIdentifiers(link.clone()))));
     harness.state = restored(&harness.state);

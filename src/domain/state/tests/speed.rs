@@ -141,6 +141,8 @@ fn memory_of_links() {
                     namespace: Namespace::default_namespace(),
                     tokens,
                     children: Vec::new(),
+                    region: None,
+                    may_allow: false,
                 }),
                 "opt-in" => Body::SetPreference(SetPreference {
                     tokens,
@@ -191,6 +193,8 @@ fn memory_of_devices() {
                         namespace: Namespace::default_namespace(),
                         tokens: [account(n)].into_iter().chain(devices).collect(),
                         children: Vec::new(),
+                        region: None,
+                        may_allow: false,
                     })
                 };
                 harness.send(body).unwrap();

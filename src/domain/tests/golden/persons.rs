@@ -10,6 +10,8 @@ fn link(driven: &mut StateHarness, numbers: &[u8]) -> Body {
         namespace: Namespace::default_namespace(),
         tokens: subjects(numbers),
         children: Vec::new(),
+        region: None,
+        may_allow: false,
     })
 }
 

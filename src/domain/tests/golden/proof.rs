@@ -19,6 +19,8 @@ fn level_9_encodings_match_golden() {
         namespace: Namespace::default_namespace(),
         tokens: subjects(&[3, 4]),
         children: vec![(Namespace::parse("brand").unwrap(), subjects(&[5, 6]))],
+        region: None,
+        may_allow: false,
     };
     let export = ExportEvidenceKeys { request_id: driven.next_request_id() };
     for (name, body) in [

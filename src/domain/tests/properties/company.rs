@@ -306,9 +306,14 @@ impl Company {
                 children,
                 opaque_key: None,
             }),
-            Step::Link(_) => {
-                Body::LinkIdentifiers(LinkIdentifiers { request_id, namespace, tokens, children })
-            }
+            Step::Link(_) => Body::LinkIdentifiers(LinkIdentifiers {
+                request_id,
+                namespace,
+                tokens,
+                children,
+                region: None,
+                may_allow: false,
+            }),
             Step::Append(_, purpose, back, keep_times) => Body::AppendRows(AppendRows {
                 namespace,
                 list: ListName::parse("crm").unwrap(),

@@ -67,8 +67,7 @@ proptest! {
                 request_id: player.driven.next_request_id(),
                 namespace: Namespace::default_namespace(),
                 tokens: subjects(&[one, other]),
-                children: Vec::new(),
-            });
+                children: Vec::new(), region: None, may_allow: false });
             let command = player.driven.command(link);
             let _ = player.driven.apply(&command);
         }

@@ -105,6 +105,15 @@ pub(super) fn purposes() -> impl Strategy<Value = Purpose> {
                 since_at: Millis(since / 3),
                 former_names: Vec::new(),
                 removed: since % 2 == 1,
+                origin: DefaultOrigin {
+                    follows_parent: since % 5 == 1,
+                    regions: regions
+                        .iter()
+                        .take(usize::from(since % 5 == 1))
+                        .map(|(region, _)| *region)
+                        .collect(),
+                    is_lenient: since % 7 == 1,
+                },
                 regions,
                 consent_text,
                 consent_since: since / 2,

@@ -258,6 +258,7 @@ impl AddressChange<'_> {
             request_id: String::new(),
             namespace: old.namespace.clone(),
             identifiers: [old.identifiers(), new.identifiers()].concat(),
+            region: String::new(),
         };
         let response = visitor.send(request).await?;
         let carried_over = self.verify().await.unwrap_or_else(|_| {

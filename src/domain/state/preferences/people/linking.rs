@@ -169,11 +169,20 @@ impl Apply<'_> {
     /// Handles an explicit request to link the identifiers of one person.
     pub fn link_identifiers(&mut self, link: &LinkIdentifiers) -> Reply {
         let state = &*self.state;
+        if link.region.is_some() {
+            state.require(Feature::LinkedRegions)?;
+        }
         if !state.supports(Feature::LatestWish) {
             return self.link_into_ring(link);
         }
         let id = state.namespaces.id(&link.namespace)?;
-        for (index, tokens) in SubjectToken::identifiers(&link.tokens).enumerate() {
+        if state.namespaces.is_group(id, &link.tokens[0].identifier_type) {
+            let why = "a group is never linked and has no region; name the person's identifiers";
+            return Err(Rejection::LinkInvalid { why });
+        }
+        let identifiers = SubjectToken::identifiers(&link.tokens);
+        let only_locates = link.region.is_some() && identifiers.clone().count() == 1;
+        for (index, tokens) in identifiers.enumerate().filter(|_| !only_locates) {
             let is_placeholder = state.mark(id, tokens) == Mark::Placeholder;
             if !is_placeholder && state.ends(id, tokens).is_empty() {
                 let why = "the namespace does not link this identifier type; add it to \
@@ -188,9 +197,11 @@ impl Apply<'_> {
             return Err(Rejection::LinkInvalid { why });
         }
         drop(ends);
+        let relocated = state.relocated_by(id, link)?;
         let subject = Subject { children: &link.children, ..Subject::new(id, &link.tokens) };
         let (first, joined_accounts) =
             self.write_about(&subject, true, |apply| Ok(apply.events.len()))?;
+        self.record_region(link, &relocated)?;
         let event_id = self.events.get(first).map(|(event, _)| event.id);
         Ok(self.link_outcome(event_id, joined_accounts))
     }

@@ -10,7 +10,7 @@ use std::slice::from_ref;
 use super::derived::{Derived, Source};
 use super::search::Depth;
 use super::web::{Edge, Notice, Starts, Web};
-use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Origin, People};
+use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Origin, People, Role};
 use crate::registry::PurposeId;
 use crate::state::preferences::store::record::StatementKind;
 use crate::state::preferences::{Key, Statement};
@@ -167,6 +167,9 @@ struct View<'a> {
 impl<'a> View<'a> {
     fn new(state: &'a State, web: &Web, id: Id, token: Token) -> Self {
         let mut own = Identifier::new(web.people[id].identifier_type.clone());
+        if web.people[id].role == Role::Group {
+            own.role = Role::Group;
+        }
         let is_stored = |one: &&Choice| {
             one.key.token() == token
                 && one.origin == Origin::Here

@@ -182,6 +182,12 @@ impl<'s> Search<'s> {
             identifier.kind = Kind::of(name);
             identifier.identifier_type.clone_from(name);
         }
+        if identifier.kind == Kind::Custom
+            && state.namespaces.is_group(web.namespace, &identifier.identifier_type)
+        {
+            identifier.role = Role::Group;
+            return;
+        }
         let opposite = match identifier.kind {
             Kind::Account => Some(Kind::Email),
             Kind::Email => Some(Kind::Account),

@@ -46,12 +46,17 @@ impl State {
     /// its devices.
     pub fn is_personal(&self, id: NamespaceId, name: &IdentifierType) -> bool {
         Kind::of(name).is_personal(|| {
-            *name == IdentifierType::NONE || self.namespaces.linked_type(id, name).is_some()
+            *name == IdentifierType::NONE
+                || self.namespaces.linked_type(id, name).is_some()
+                    && !self.namespaces.is_group(id, name)
         })
     }
 
     /// Returns whether a namespace links or attaches a type.
     pub fn links_type(&self, id: NamespaceId, name: &IdentifierType) -> bool {
+        if Kind::of(name) == Kind::Custom && self.namespaces.is_group(id, name) {
+            return false;
+        }
         self.namespaces.linked_type(id, name).is_some()
             || match Kind::of(name) {
                 Kind::Account | Kind::Email | Kind::Phone => false,

@@ -129,7 +129,8 @@ impl Search<'_> {
 
     fn follow(&mut self, id: Id) {
         // A write that shares a child's placeholder ends the links that relatives have given it.
-        if self.web.people[id].role == Role::Placeholder && self.depth != Depth::Write {
+        let role = self.web.people[id].role;
+        if role == Role::Group || role == Role::Placeholder && self.depth != Depth::Write {
             return;
         }
         for index in 0..self.web.edges.len() {
@@ -154,7 +155,7 @@ impl Search<'_> {
     /// Returns whether the web's namespace follows the links that `maker` has given an identifier.
     fn counts(&self, id: Id, maker: NamespaceId) -> bool {
         let (here, one) = (self.web.namespace, &self.web.people[id]);
-        one.role != Role::Placeholder
+        !matches!(one.role, Role::Placeholder | Role::Group)
             && (maker == here && one.kind != Kind::Device
                 || self.state.links_type(here, &one.identifier_type))
     }

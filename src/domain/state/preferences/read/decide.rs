@@ -4,7 +4,7 @@
 use crate::decision::{Check, ChoiceKind, Denial, Finding};
 use crate::state::State;
 use crate::state::preferences::store::record::Statement;
-use crate::state::preferences::{Key, MergedSubject, people::web::Web};
+use crate::state::preferences::{MergedSubject, people::web::Web};
 use crate::state::registry::NamespaceId;
 use crate::{
     change::Override,
@@ -212,27 +212,6 @@ impl Evaluation<'_> {
         found.map(|active| active.id)
     }
 
-    /// Returns whether the purpose is denied by default for this person. The default can vary by
-    /// region. If the region in the check differs from the person's recorded region, the stricter
-    /// default applies.
-    pub(crate) fn denies_by_default(&self, tokens: &[SubjectToken]) -> bool {
-        let purpose = self.purpose;
-        if purpose.regions.is_empty() {
-            return purpose.default_deny;
-        }
-        let denies = |region| self.state.denies_in(purpose, region);
-        match (self.query.region, self.recorded_region(tokens)) {
-            (Some(one), Some(other)) => denies(Some(one)) || denies(Some(other)),
-            (one, other) => denies(one.or(other)),
-        }
-    }
-
-    pub fn recorded_region(&self, tokens: &[SubjectToken]) -> Option<Region> {
-        let records = &self.state.records;
-        let mut full_tokens = tokens.iter().filter(|subject| !subject.role.only_denies());
-        full_tokens.find_map(|subject| records.region(&Key::new(self.namespace, subject.token)))
-    }
-
     pub(crate) fn verdict(
         &self,
         decision: Decision,
@@ -274,7 +253,7 @@ impl Evaluation<'_> {
 
     /// Applies the rules to a check of some of a web's identifiers.
     pub(crate) fn find<'a>(&self, web: &Web, check: Check<'a>) -> Finding<'a> {
-        let denies_by_default = |id| self.denies_by_default(web.sent(self.query.tokens, id));
+        let denies_by_default = || self.default_in(web, check).denies;
         match check.decide(self.id, &denies_by_default, &|denial| self.suspended_by(web, denial)) {
             finding if web.is_truncated && !finding.denies() => {
                 Finding::DefaultDeny(check.named[0])

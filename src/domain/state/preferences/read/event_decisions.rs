@@ -86,6 +86,7 @@ impl State {
     /// - Purposes that list one of the event's purposes, or a descendant, in `also_denied_by`.
     /// - The ancestors of all of the above.
     /// - The descendants of the event's purposes, if the event is an opt-in or removes an opt-out.
+    /// - The purposes with regional defaults, if the event stores a region.
     fn affected_purposes(&self, event: &Event) -> SmallVec<PurposeId, 8> {
         let registry = &*self.registry;
         let ids = |names: &mut dyn Iterator<Item = &PurposeName>| -> SmallVec<PurposeId, 8> {
@@ -116,12 +117,17 @@ impl State {
         let descendants = registry
             .ids()
             .filter(|id| permitted.iter().any(|ancestor| registry.is_descendant(*id, *ancestor)));
+        let has_region = event.region.is_some() && self.supports(Feature::LinkedRegions);
+        let is_regional =
+            |id: &PurposeId| registry.purpose(*id).is_some_and(|one| !one.regions.is_empty());
+        let regional = has_region.then(|| registry.ids().filter(is_regional));
         let all = named
             .iter()
             .copied()
             .chain(related.map(|(id, _)| id))
             .flat_map(|id| registry.path(id))
-            .chain(descendants);
+            .chain(descendants)
+            .chain(regional.into_iter().flatten());
         let mut affected_purposes = SmallVec::new();
         for id in all {
             if affected_purposes.len() == limits::MAX_DECISIONS_PER_EVENT {

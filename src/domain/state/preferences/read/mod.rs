@@ -3,6 +3,7 @@
 pub mod census;
 pub mod check;
 pub mod decide;
+pub mod defaults;
 pub mod effect;
 pub mod event_decisions;
 pub mod explain;

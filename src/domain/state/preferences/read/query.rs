@@ -1,12 +1,11 @@
 //! Read-only queries other than checks: a subject's preferences, their latest revision, and all
 //! active records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hashbrown::HashSet;
 
-use super::decide::Gathered;
-use super::decide::{DecisionQuery, Verdict};
+use super::decide::{DecisionQuery, Gathered, Reason, Verdict};
 use crate::decision::ChoiceKind;
 use crate::state::State;
 use crate::state::preferences::store::record::{Key, Layer, Record, Statement, StatementKind};
@@ -16,6 +15,7 @@ use crate::{
     feature::Feature,
     ids::{EventId, Millis, Revision},
     names::{IdentifierType, ListName, Namespace, PurposeName},
+    region::Region,
     rejection::Rejection,
     token::{SubjectToken, Token, TokenRole},
 };
@@ -65,6 +65,10 @@ pub struct Preferences {
     /// The earliest time at which the person may be asked to opt in again, by purpose. Omits
     /// purposes for which they may be asked now.
     pub ask_again_at: BTreeMap<PurposeName, Millis>,
+    /// The regions that are stored for the requested identifiers.
+    pub regions: BTreeSet<Region>,
+    /// The purposes that are denied only because the person's region is unknown.
+    pub by_region: BTreeSet<PurposeName>,
     /// The revision at which the preferences were read.
     pub revision: Revision,
     /// The revision of the latest event for any of the tokens, or 0 if there is none.
@@ -170,9 +174,25 @@ impl State {
             let at = Millis(last.0.saturating_add(days * 86_400_000)).min(Millis::MAX);
             (at > self.evaluation_time(requested.at)).then(|| (purpose.name.clone(), at))
         });
+        let decisions: Vec<_> = decisions.collect();
+        let stored = |tokens| {
+            SubjectToken::identifiers(tokens)
+                .filter_map(|one| self.stored_region(namespace_id, one))
+        };
+        let known: Vec<_> = stored(tokens).chain(query.region).collect();
+        let by_region = decisions.iter().filter(|(name, verdict)| {
+            verdict.reason == Reason::DefaultDeny
+                && self.registry.get(name).is_some_and(|purpose| {
+                    (!purpose.default_deny || purpose.regions.iter().any(|(_, denies)| !denies))
+                        && known.iter().all(|region| !self.denies_in(purpose, Some(*region)))
+                        && query.region.is_none()
+                })
+        });
         Ok(Preferences {
             ask_again_at: ask_again_at.collect(),
-            decisions: decisions.collect(),
+            regions: stored(requested.tokens).filter(|one| *one != Region::STRICTEST).collect(),
+            by_region: by_region.map(|(name, _)| name.clone()).collect(),
+            decisions,
             records,
             revision: self.revision,
             last_revision: self.last_revision_of(namespace, requested.tokens),
@@ -220,7 +240,14 @@ impl State {
     /// Returns the revision of the latest event for any of the subject's tokens, or 0 if there is
     /// none.
     pub fn last_revision_of(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Revision {
-        let last = self.last_revisions(namespace, tokens).into_iter();
+        // A write that names a person does not change their groups.
+        let rules =
+            self.namespaces.id(namespace).ok().and_then(|id| self.namespaces.group_rules(id));
+        let mut tokens = tokens.to_vec();
+        if let Some(rules) = rules {
+            rules.drop_groups(&mut tokens);
+        }
+        let last = self.last_revisions(namespace, &tokens).into_iter();
         last.map(|(_, revision)| revision).max().unwrap_or(0)
     }
 

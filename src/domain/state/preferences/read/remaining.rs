@@ -61,7 +61,7 @@ impl State {
                 .peekable();
             let allows = |named: Vec<Id>| {
                 let check = Check { named: &named, ..check };
-                let is_required = |_| purpose.denies(self.region_of(&web, named[named.len() - 1]));
+                let is_required = || purpose.denies(self.region_of(&web, named[named.len() - 1]));
                 !check.decide(id, &is_required, &|_| None).denies()
             };
             Some(RemainingOptOut {

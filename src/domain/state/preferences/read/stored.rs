@@ -67,6 +67,7 @@ impl Web {
         let is_final = |Denial { choice, denied, .. }: &Denial<'_>| {
             let is_own = !choice.record.is_notice() && choice.origin == Origin::Here;
             choice.kind == ChoiceKind::Erasure
+                || choice.kind == ChoiceKind::OptOut && check.is_group(*denied)
                 || choice.kind == ChoiceKind::OptOut
                     && is_own
                     && check.is_address(*denied, purpose)

@@ -199,7 +199,8 @@ impl State {
         if !self.supports(Feature::StatedTimes) {
             change.expressed_at = None;
         }
-        let would_allow = |region| self.region_would_allow(change, region);
+        let would_allow =
+            |region| self.region_would_allow(change.namespace_id, change.tokens, region);
         if change.opt_in.is_empty() && change.region.is_some_and(would_allow) {
             change.region = None;
         }
@@ -288,19 +289,6 @@ impl State {
             let differs = |before: &Statement| before.opts_in() != kind.opts_in();
             !matches!(kind, StatementKind::SignalOptOut | StatementKind::Unconfirmed)
                 && records.at(purpose).is_some_and(differs)
-        })
-    }
-
-    /// Returns whether recording `region` would turn a default DENY into an ALLOW for any of the
-    /// change's identifiers. An opt-out must never have that effect.
-    fn region_would_allow(&self, change: &SubjectChange<'_>, region: Region) -> bool {
-        let mut purposes = self.registry.purposes().filter(|purpose| !purpose.regions.is_empty());
-        purposes.any(|purpose| {
-            let denied = change.tokens.iter().any(|subject| {
-                let key = Key::new(change.namespace_id, subject.token);
-                self.denies_in(purpose, self.records.region(&key))
-            });
-            denied && !self.denies_in(purpose, Some(region))
         })
     }
 }

@@ -55,6 +55,9 @@ impl Apply<'_> {
             state.check_parent_tokens(namespace_id, &set.tokens)?;
         }
         let consents = if set.awaits_confirmation() { &denied } else { &opt_in };
+        if !consents.is_empty() {
+            state.check_groups(namespace_id, &set.tokens)?;
+        }
         // An unconfirmed opt-in does not revoke any opt-out yet, so it is normally not checked for
         // staleness. If the request has an opaque idempotency key, run the check anyway, so that a
         // stale opt-in fails now rather than at confirmation.

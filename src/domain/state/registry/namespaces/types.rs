@@ -79,6 +79,17 @@ impl Namespaces {
         let parent = self.parent(id).and_then(|parent| self.types(parent));
         TypeRules::new(self.types(id).cloned(), parent.cloned(), is_complete)
     }
+
+    /// Returns the rules of a namespace that has group types.
+    pub(crate) fn group_rules(&self, id: NamespaceId) -> Option<TypeRules> {
+        let has_groups = |id| self.types(id).is_some_and(|types| !types.groups.is_empty());
+        (has_groups(id) || self.parent(id).is_some_and(has_groups))
+            .then(|| self.type_rules(id, false))
+    }
+
+    pub(crate) fn is_group(&self, id: NamespaceId, name: &IdentifierType) -> bool {
+        self.group_rules(id).is_some_and(|rules| rules.is_group(name.as_str()))
+    }
 }
 
 impl State {

@@ -315,7 +315,7 @@ fn alias_shares_opt_outs_and_links_but_no_earlier_consent() {
     family.set(OptIn, "solo", "patron=77", "games");
     assert!(family.link("solo", "77 ada@"));
     family.configure("solo", |settings| {
-        settings.types = TypeSettings::parse(&[], &["patron=account".to_owned()]).unwrap();
+        settings.types = TypeSettings::parse(&[], &["patron=account".to_owned()], &[]).unwrap();
     });
     assert_eq!(family.denied("77"), "solo");
     assert_eq!(family.reason("solo", "77", "games"), Reason::DefaultDeny);
@@ -412,6 +412,8 @@ fn restore_to_before_an_unlink_tolerates_a_child_that_was_removed_since() {
         namespace: ns("solo"),
         tokens: family.tokens("solo", "ada ada@"),
         children: Vec::new(),
+        region: None,
+        may_allow: false,
     };
     family.send(Body::LinkIdentifiers(link)).unwrap();
     family.opt_in("solo", "ada", 0);

@@ -172,6 +172,8 @@ impl Script {
             namespace: self.namespace.clone(),
             tokens: self.tokens(&named),
             children: self.children(&named),
+            region: None,
+            may_allow: false,
         }));
     }
 

@@ -143,7 +143,7 @@ impl Script {
                 let declared = self.pick(&["any", "email", "account"]).to_owned();
                 let alias =
                     self.pick(&["none", "account_id=account", "u4711=device", "email=mail"]);
-                new.types = TypeSettings::parse(&[declared], &[alias.to_owned()]).unwrap();
+                new.types = TypeSettings::parse(&[declared], &[alias.to_owned()], &[]).unwrap();
             }
             0..3 if self.level >= 3 => {
                 let types = ["email", "account", "phone", "device"].into_iter();

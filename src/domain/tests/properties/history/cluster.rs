@@ -315,9 +315,14 @@ impl Cluster {
                 list: Some(list_name(list)),
                 ..opt_in(purpose)
             }),
-            Action::Link => {
-                Body::LinkIdentifiers(LinkIdentifiers { request_id, namespace, tokens, children })
-            }
+            Action::Link => Body::LinkIdentifiers(LinkIdentifiers {
+                request_id,
+                namespace,
+                tokens,
+                children,
+                region: None,
+                may_allow: false,
+            }),
             Action::Signal => Body::ReportSignal(ReportSignal {
                 request_id,
                 namespace,

@@ -9,10 +9,11 @@ use std::slice::from_ref;
 use refrain_proto::v1::{self, DecisionRule as Rule, Explanation};
 
 use super::decide::{DecisionQuery, Evaluation, Verdict};
+use super::defaults::CheckDefault;
 use crate::decision::{Check, ChoiceKind, Denial, Finding, Id};
 use crate::state::State;
 use crate::state::preferences::{legacy::copies, people::web::Web};
-use crate::{Feature, Namespace, Purpose, PurposeName, Region, Rejection};
+use crate::{Feature, Namespace, PurposeName, Region, Rejection};
 
 /// Maximum length of each list of statements in an explanation.
 const MAX_LISTED: usize = 2;
@@ -100,7 +101,12 @@ impl Subject<'_> {
         let (web, purpose) = (&self.web, evaluation.id);
         let check = web.check(self.state, &web.named, evaluation.at);
         let finding = evaluation.find(web, check);
-        let mut explanation = Explanation::default();
+        let groups = web.named.iter().filter(|id| check.is_group(**id));
+        let groups = groups.filter_map(|id| self.position(*id)).collect();
+        let mut explanation = Explanation { groups, ..Explanation::default() };
+        let default_rule = |explanation: &mut Explanation| {
+            evaluation.default_rule(evaluation.default_in(web, check), self.audience, explanation)
+        };
         let (rule, id, choice) = match finding {
             Finding::Denied(denial) => {
                 explanation.statement = self.denial(evaluation, &denial);
@@ -110,12 +116,10 @@ impl Subject<'_> {
             Finding::Unconfirmed(id, choice) => (Rule::Unconfirmed, id, Some(choice)),
             Finding::OptedIn(id, choice) => (Rule::Consent, id, Some(choice)),
             Finding::Overridden(id, _) => (Rule::Override, id, None),
-            Finding::DefaultDeny(id) => {
-                (self.default_rule(evaluation, id, &mut explanation), id, None)
-            }
+            Finding::DefaultDeny(id) => (default_rule(&mut explanation), id, None),
             Finding::DefaultAllow => {
                 let id = check.identifiers(purpose).next().unwrap_or(web.named[0]);
-                (self.default_rule(evaluation, id, &mut explanation), id, None)
+                (default_rule(&mut explanation), id, None)
             }
         };
         explanation.set_rule(rule);
@@ -138,7 +142,8 @@ impl Subject<'_> {
             });
             explanation.other_denials = newest(others);
             let has_address = web.named.iter().any(|id| check.is_address(*id, purpose));
-            let deciding = self.state.registry.deciding_type(purpose).filter(|_| !has_address);
+            let deciding = self.state.registry.deciding_type(purpose);
+            let deciding = deciding.filter(|_| !has_address && !check.is_group(id));
             explanation.missing_type = deciding.map_or_default(ToString::to_string);
             explanation.outranked = newest(self.opt_ins(evaluation, finding, id));
         } else {
@@ -150,22 +155,14 @@ impl Subject<'_> {
         explanation
     }
 
-    fn default_rule(
-        &self,
-        evaluation: &Evaluation<'_>,
-        id: Id,
-        explanation: &mut Explanation,
-    ) -> Rule {
-        let tokens = self.web.sent(self.query.tokens, id);
-        evaluation.default_rule(tokens, self.audience, explanation)
-    }
-
     /// Attributes an ALLOW to the recipient if an identifier is denied on its own, or to the
     /// opt-in that revoked an opt-out without being a consent of an identifier in the check.
     fn credit_consent(&self, evaluation: &Evaluation<'_>, check: Check<'_>, of: &mut Explanation) {
         let (web, purpose) = (&self.web, evaluation.id);
-        let is_denied =
-            |id: &Id| evaluation.find(web, Check { named: from_ref(id), ..check }).denies();
+        let is_denied = |id: &Id| {
+            !check.is_group(*id)
+                && evaluation.find(web, Check { named: from_ref(id), ..check }).denies()
+        };
         let consent = |id: Id| Some((id, check.consent(id, purpose, false)?));
         let mut address = web.named.iter().copied().filter(|id| check.is_address(*id, purpose));
         let has_opted_out = |id: &Id| {
@@ -221,19 +218,15 @@ fn denial_rule(
 }
 
 impl Evaluation<'_> {
-    /// Returns the rule behind an identifier's default, and sets the region for a regional one.
+    /// Returns the rule behind a default, and sets the region for a regional one.
     pub(crate) fn default_rule(
         &self,
-        tokens: &[crate::SubjectToken],
+        CheckDefault { denies, region }: CheckDefault,
         audience: Audience<'_>,
         explanation: &mut Explanation,
     ) -> Rule {
-        let (query, denies) = (self.query, self.denies_by_default(tokens));
-        let purpose: &Purpose = self.purpose;
-        let regions = query.region.into_iter().chain(self.recorded_region(tokens));
-        let region = regions.filter(|one| *one != Region::STRICTEST).find(|one| {
-            !purpose.regions.is_empty() && self.state.denies_in(purpose, Some(*one)) == denies
-        });
+        let Self { query, purpose, .. } = *self;
+        let region = region.filter(|one| *one != Region::STRICTEST);
         let visibility = (audience.visibility)(query.namespace, &purpose.name);
         if region == query.region || visibility == Visibility::History {
             explanation.region = region.map_or_default(|one| one.to_string());

@@ -6,7 +6,7 @@ use refrain_proto::v1::{Change, Remedy};
 use uuid::Uuid;
 
 use super::Subject;
-use crate::decision::{Author, Check, Choice, ChoiceKind, Finding, Id, Origin};
+use crate::decision::{Author, Check, Choice, ChoiceKind, Finding, Id, Origin, Role};
 use crate::registry::PurposeId;
 use crate::state::preferences::read::decide::{Evaluation, Reason, Verdict};
 use crate::state::preferences::store::record::StatementKind;
@@ -31,7 +31,8 @@ impl Subject<'_> {
     fn opt_out(&self, evaluation: &Evaluation<'_>) -> Option<Remedy> {
         let purposes = [evaluation.id];
         let denies = |id: &&Id| self.assume(evaluation, from_ref(id), &purposes, false).is_some();
-        let id = self.web.named.iter().find(denies)?;
+        let is_group = |id: &&Id| self.web.people[**id].role == Role::Group;
+        let id = self.web.named.iter().filter(denies).min_by_key(is_group)?;
         Some(self.state.remedy(Change::OptOut, self.position(*id), &purposes))
     }
 
@@ -39,11 +40,17 @@ impl Subject<'_> {
     /// those that are denied, or else of all.
     fn opt_in(&self, evaluation: &Evaluation<'_>) -> Option<Remedy> {
         let web = &self.web;
-        let is_denied = |id: &Id| {
-            evaluation.find(web, web.check(self.state, from_ref(id), evaluation.at)).denies()
+        let is_group = |id: &Id| web.people[*id].role == Role::Group;
+        let is_denied = |id: &Id| match evaluation
+            .find(web, web.check(self.state, from_ref(id), evaluation.at))
+        {
+            Finding::Denied(_) => true,
+            finding => finding.denies() && !is_group(id),
         };
         let denied: Vec<_> = web.named.iter().copied().filter(is_denied).collect();
-        denied.chunks(1).chain([&denied[..], &web.named]).find_map(|consenting| {
+        let all: Vec<_> =
+            web.named.iter().copied().filter(|id| !is_group(id) || denied.contains(id)).collect();
+        denied.chunks(1).chain([&denied[..], &all]).find_map(|consenting| {
             let mut purposes = Vec::new();
             while let Some(next) = self.assume(evaluation, consenting, &purposes, true) {
                 if purposes.contains(&next) || purposes.len() == limits::MAX_PURPOSES_PER_REQUEST {
