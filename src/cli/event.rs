@@ -2,7 +2,7 @@
 
 use refrain_cli_client::{Column, CommandResult, Output, pluralize, short_enum_name};
 use refrain_client::Error;
-use refrain_proto::v1::Event;
+use refrain_proto::v1::{Event, EventKind};
 use serde_json::{Value, json};
 
 pub use refrain_formats::json::event::{anomaly, as_json, kind, signal, violations};
@@ -17,6 +17,9 @@ pub fn summary(event: &Event) -> String {
     if let Some(membership) = &event.membership {
         let act = short_enum_name(membership.act().as_str_name(), "MEMBERSHIP_ACT_");
         return format!("{act} {} {}", membership.node_id, membership.peer_address);
+    }
+    if event.kind() == EventKind::Region {
+        return event.region.clone();
     }
     let opted_in = event.opted_in_purposes.iter().map(|purpose| format!("+{purpose}"));
     let purposes = event.purposes.iter().cloned().chain(opted_in);

@@ -51,10 +51,12 @@ impl TypeReport {
         let current = self.settings(namespace).unwrap_or(update);
         let own = if update.type_aliases.is_empty() { current } else { update };
         let inherited = self.settings(&current.parent).into_iter();
+        let grouping = if update.group_types.is_empty() { current } else { update };
+        let groups = inherited.clone().chain([grouping]).flat_map(|settings| &settings.group_types);
         let aliases = inherited.chain([own]).flat_map(|settings| &settings.type_aliases);
         let pairs = aliases.filter_map(|entry| entry.split_once('='));
         let mut accepted: BTreeSet<_> =
-            update.identifier_types.iter().map(String::as_str).collect();
+            update.identifier_types.iter().chain(groups).map(String::as_str).collect();
         while let Some((alias, target)) = pairs
             .clone()
             .find(|(alias, target)| accepted.contains(alias) != accepted.contains(target))

@@ -6,18 +6,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::Args;
+use clap::{Arg, ArgGroup, Args, builder::Resettable};
 use futures::{StreamExt as _, TryFutureExt as _, stream};
 use refrain_cli_client::{
     CommandError, CommandFuture, CommandResult, Output, PhoneCountry, Session, TableArgs, exit,
-    list_failure, open_list, pluralize,
+    list_failure, open_list, pluralize, warn,
 };
-use refrain_client::Written;
-use refrain_lists::{Line, Mapping, Remark, Table, TableError};
+use refrain_client::{Error, Written};
+use refrain_domain::{Region, escaped};
+use refrain_lists::{Line, Mapping, Remark, Table, TableError, shell_word};
 use refrain_proto::v1::{BatchWriteItem, LinkIdentifiersRequest, identifier::Form};
 use serde_json::{Value, json};
 
 use super::{
+    groups,
     joins::AccountJoins,
     rows::{Read, spawn_reader},
 };
@@ -30,8 +32,10 @@ use crate::{
 /// Maximum number of notes of each kind in the JSON summary.
 const MAX_JSON_NOTES: usize = 100;
 
+const INVALID_REGION: &str = "the region must be a code such as DE, US-CA or EU, and not a name";
+
 #[derive(Debug, Args)]
-#[command(mut_group("TableArgs", |group| group.requires("file").conflicts_with("SubjectArgs")))]
+#[command(mut_group("TableArgs", require_file), mut_arg("region", accept_any_region))]
 pub struct LinkFileArgs {
     /// Link the identifiers in each row of a list, or `-` for standard input
     ///
@@ -46,6 +50,12 @@ pub struct LinkFileArgs {
     #[arg(long, value_name = "FILE", requires = "file", conflicts_with = "SubjectArgs")]
     mapping: Option<PathBuf>,
 
+    /// Column with the region to store for each row, as a code such as DE or US-CA
+    ///
+    /// A row with a region needs only one identifier. An empty cell stores nothing.
+    #[arg(long, value_name = "NAME", requires = "file", conflicts_with = "SubjectArgs")]
+    region_column: Option<String>,
+
     /// Show the columns, the unusable rows and the accounts that share an address in the file,
     /// and link nothing
     #[arg(long, requires = "file", conflicts_with = "SubjectArgs")]
@@ -55,7 +65,35 @@ pub struct LinkFileArgs {
     table: TableArgs,
 }
 
+/// Restricts the flags of a list to `--file`, except for `--region`.
+fn require_file(group: ArgGroup) -> ArgGroup {
+    let others: Vec<_> = group.get_args().filter(|id| *id != "region").cloned().collect();
+    group.arg(Resettable::Reset).args(others).requires("file").conflicts_with("SubjectArgs")
+}
+
+fn accept_any_region(arg: Arg) -> Arg {
+    let help = "Region to store for the identifiers, such as DE or US-CA; one identifier is then \
+                enough. With --file, it is only the country of phone numbers without a country \
+                code; see --region-column";
+    let parse = |text: &str| Region::parse(text).or(Err(INVALID_REGION));
+    arg.value_name("REGION").value_parser(parse).help(help)
+}
+
+/// Explains why a link can require the `opt_in` permission.
+pub fn link_failure(error: Error) -> CommandError {
+    if error.code() == tonic::Code::PermissionDenied && error.message().contains("opt_in") {
+        let advice = "storing a region that turns a default DENY into an ALLOW requires `opt_in`";
+        return CommandError::from(error).advise(advice);
+    }
+    error.into()
+}
+
 impl LinkFileArgs {
+    /// Returns the region to store for a link without `--file`.
+    pub fn region(&self) -> Option<Region> {
+        self.table.region
+    }
+
     pub fn run<'a>(&'a self, path: &'a Path, session: &'a Session) -> CommandFuture<'a> {
         Box::pin(self.execute(path, session))
     }
@@ -63,6 +101,10 @@ impl LinkFileArgs {
     async fn execute(&self, path: &Path, session: &Session) -> CommandResult {
         let output = &session.output;
         let failure = |error| list_failure("identifiers link", path, &error);
+        if self.table.region.is_some_and(|region| !region.is_country()) {
+            return Err(CommandError::usage("with --file, --region must be a country such as US")
+                .advise("it applies to phone numbers; to store regions, pass --region-column"));
+        }
         let from_file = self.mapping.as_deref().map(read_file).transpose()?;
         let mut mapping = self.table.apply(from_file.unwrap_or_default());
         // The reader requires a purpose, which is never sent.
@@ -77,15 +119,20 @@ impl LinkFileArgs {
             mapping.is_region_implied = true;
         }
         let table = Table::open(input, &mapping).map_err(failure)?;
-        for note in table.notes() {
-            output.note(note);
-        }
+        let column = self.find_region_column(&table, output)?;
         refuse_recipients(table.mapping(), &mapping)?;
-        let mut receiver = spawn_reader(table);
+        let types = groups::type_rules(session).await?;
+        for kind in table.mapping().columns.values().filter(|kind| types.is_group(kind)) {
+            output.note(format_args!("`{kind}` is a group type, so its column is not linked"));
+        }
+        let mut receiver = spawn_reader(table, move |table| {
+            let cell = table.cells().get(column?)?.trim();
+            (!cell.is_empty()).then(|| Region::parse(cell).or(Err(INVALID_REGION)))
+        });
         let mut end = Some(TableError::Unreadable(io::ErrorKind::UnexpectedEof.into()));
         let lines = stream::poll_fn(|context| {
             receiver.poll_recv(context).map(|read| match read? {
-                Read::Line(line, _) => Some(line),
+                Read::Line(line, region) => Some((line, region)),
                 Read::End(error, _) => {
                     end = error;
                     None
@@ -94,12 +141,15 @@ impl LinkFileArgs {
         });
         let mut joins = AccountJoins::default();
         let writer = BatchWriter::new(session.client.clone());
-        let results = lines.map(|line| {
+        let results = lines.map(|(mut line, region)| {
+            if let Line::Row(_, row, _) = &mut line {
+                row.identifiers.retain(|one| !types.is_group(&one.r#type));
+            }
             let earlier = match &line {
                 Line::Row(number, row, _) if self.dry_run => joins.add(*number, &row.identifiers),
                 _ => None,
             };
-            link(line, (!self.dry_run).then_some(&writer)).map_ok(move |mut result| {
+            link(line, region, (!self.dry_run).then_some(&writer)).map_ok(move |mut result| {
                 if let Some(earlier) = earlier {
                     result.join = Some(format!(
                         "may join another account with that of line {earlier}; remove an address \
@@ -129,9 +179,50 @@ impl LinkFileArgs {
         }
         match end {
             Some(error) => Err(failure(error)),
-            None if summary.linked == 0 || summary.problems > 0 => Ok(exit::DATA),
+            None if summary.linked + summary.regions == 0 || summary.problems > 0 => Ok(exit::DATA),
             None => Ok(exit::OK),
         }
+    }
+
+    /// Prints how the columns are read, and returns the index of `--region-column`.
+    fn find_region_column(
+        &self,
+        table: &Table,
+        output: &Output,
+    ) -> Result<Option<usize>, CommandError> {
+        let header = table.header();
+        let Some(name) = &self.region_column else {
+            table.notes().iter().for_each(|note| output.note(note));
+            let is_region = |name: &&String| {
+                let key = name.to_lowercase();
+                (key.contains("country") || key.trim() == "region")
+                    && !table.mapping().columns.contains_key(*name)
+            };
+            if let Some(name) = header.iter().find(is_region) {
+                let flag = format!("--region-column {}", shell_word(name));
+                warn(
+                    output.format,
+                    &format!("no region is stored; to store each row's, pass {flag}"),
+                );
+            }
+            return Ok(None);
+        };
+        let index = header.iter().position(|one| one.trim().eq_ignore_ascii_case(name));
+        let missing = || CommandError::data(format!("the file has no column `{}`", escaped(name)));
+        let index = index.ok_or_else(|| missing().advise("correct --region-column"))?;
+        let name = escaped(&header[index]);
+        for note in table.notes() {
+            let Some(ignored) = note.strip_prefix("ignored columns: ") else {
+                output.note(note);
+                continue;
+            };
+            let others: Vec<_> = ignored.split(", ").filter(|other| *other != name).collect();
+            if !others.is_empty() {
+                output.note(format_args!("ignored columns: {}", others.join(", ")));
+            }
+        }
+        output.note(format_args!("reading the region from `{name}`"));
+        Ok(Some(index))
     }
 }
 
@@ -157,6 +248,7 @@ struct LineResult {
     line: u64,
     /// Whether the line was linked, if it is a row.
     is_linked: Option<bool>,
+    has_stored_region: bool,
     problems: Vec<String>,
     /// The reasons for the identifiers that were left out because other people may share them.
     left_out: Vec<&'static str>,
@@ -168,6 +260,7 @@ struct LineResult {
 struct Summary {
     linked: u64,
     single: u64,
+    regions: u64,
     problems: u64,
     left_out: u64,
     joined: u64,
@@ -179,7 +272,7 @@ struct Summary {
 
 impl Summary {
     fn add(&mut self, result: LineResult, output: &Output) {
-        let LineResult { line, is_linked, problems, left_out, join } = result;
+        let LineResult { line, is_linked, has_stored_region, problems, left_out, join } = result;
         // The reader repeats a line for each value that it sets aside.
         match (is_linked, problems.is_empty()) {
             _ if self.previous_line.replace(line) == Some(line) => {}
@@ -188,6 +281,7 @@ impl Summary {
             (Some(false), _) => self.single += 1,
             (None, _) => {}
         }
+        self.regions += u64::from(has_stored_region);
         self.left_out += left_out.len() as u64;
         self.joined += u64::from(join.is_some());
         for message in &problems {
@@ -215,12 +309,16 @@ impl Summary {
     }
 
     fn show(&self, dry_run: bool, output: &Output) -> CommandResult {
-        let Self { linked, single, problems, left_out, joined, ref notes, .. } = *self;
+        let Self { linked, single, regions, problems, left_out, joined, ref notes, .. } = *self;
         let (link, join) = if dry_run { ("would link", "may join") } else { ("linked", "joined") };
         let mut text = format!(
             "{link} {}; {single} with nothing to link; {problems} with problems",
             pluralize(linked, "row"),
         );
+        if regions > 0 {
+            let store = if dry_run { "would store" } else { "stored" };
+            text = format!("{text}; {store} the region of {}", pluralize(regions, "row"));
+        }
         if left_out > 0 {
             text = format!("{text}; {} left out", pluralize(left_out, "identifier"));
         }
@@ -230,6 +328,7 @@ impl Summary {
         let counts = json!({
             "linked": linked,
             "nothing_to_link": single,
+            "stored_regions": regions,
             "problems": problems,
             "left_out": left_out,
             "joined_accounts": joined,
@@ -238,7 +337,7 @@ impl Summary {
             "dry_run": dry_run,
         });
         let status = output.show(text, counts)?;
-        if linked == 0 && single > 0 {
+        if linked + regions == 0 && single > 0 {
             output.note("a link needs two identifiers; map other columns with --column");
         }
         Ok(status)
@@ -246,7 +345,11 @@ impl Summary {
 }
 
 /// Sends one line. A dry run has no `writer`.
-async fn link(line: Line, writer: Option<&BatchWriter>) -> Result<LineResult, CommandError> {
+async fn link(
+    line: Line,
+    region: Option<Result<Region, &str>>,
+    writer: Option<&BatchWriter>,
+) -> Result<LineResult, CommandError> {
     let (number, mut identifiers, remarks) = match line {
         Line::Row(number, row, remarks) => (number, row.identifiers, remarks),
         Line::Remark(number, remark) => (number, Vec::new(), vec![remark]),
@@ -271,6 +374,15 @@ async fn link(line: Line, writer: Option<&BatchWriter>) -> Result<LineResult, Co
     }
     let is_linked = (!identifiers.is_empty()).then_some(false);
     let mut result = LineResult { line: number, is_linked, ..LineResult::default() };
+    let region = match region {
+        // The identifier of a repeated line may be somebody else's.
+        _ if identifiers.is_empty() || Remark::is_repeat(&remarks) => None,
+        Some(Err(message)) => {
+            result.problems.push(message.to_owned());
+            None
+        }
+        region => region.and_then(Result::ok),
+    };
     for remark in remarks {
         match remark {
             Remark::Bounce
@@ -295,16 +407,20 @@ async fn link(line: Line, writer: Option<&BatchWriter>) -> Result<LineResult, Co
             }
         }
     }
-    if identifiers.len() < 2 {
+    let is_link = identifiers.len() > 1;
+    let has_stored_region = region.is_some();
+    if !is_link && region.is_none() {
         return Ok(result);
     }
     let Some(writer) = writer else {
-        return Ok(LineResult { is_linked: Some(true), ..result });
+        return Ok(LineResult { is_linked: Some(is_link), has_stored_region, ..result });
     };
-    let request = Some(LinkIdentifiersRequest { identifiers, ..Default::default() });
+    let region = region.map_or_default(|region| region.to_string());
+    let request = Some(LinkIdentifiersRequest { identifiers, region, ..Default::default() });
     match writer.write(BatchWriteItem { link: request, ..Default::default() }).await? {
         Ok(written) => {
-            result.is_linked = Some(true);
+            result.is_linked = Some(is_link);
+            result.has_stored_region = has_stored_region;
             if matches!(written, Written::Link(response) if response.joined_accounts) {
                 let message = "joined two accounts; to separate them, run `refrain identifiers \
                                unlink --together` with one person's identifiers";
@@ -314,7 +430,7 @@ async fn link(line: Line, writer: Option<&BatchWriter>) -> Result<LineResult, Co
         Err(error) if error.code() == tonic::Code::InvalidArgument => {
             result.problems.push(format!("{} ({})", error.message(), error.reason()));
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(link_failure(error)),
     }
     Ok(result)
 }

@@ -2,6 +2,7 @@
 
 mod complete;
 mod dry_run;
+pub(crate) mod groups;
 mod joins;
 pub mod links;
 mod plan;
@@ -202,6 +203,7 @@ impl ImportArgs {
             self.check_answered(table.channel_question().into_iter().collect())
                 .map_err(|failure| failure.advise("nothing was imported"))?;
         }
+        report.group_rules = groups::of_mixed_list(table.mapping(), session).await?;
         let saved = table.saved_mapping();
         bar.reset_eta();
         if self.dry_run {

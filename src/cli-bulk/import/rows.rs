@@ -62,7 +62,7 @@ pub async fn send(
     let has_undated_rows = Cell::new(false);
     let purposes = RefCell::new(BTreeSet::new());
     report.borrow_mut().is_named_bounces = header.list.to_lowercase().contains("bounce");
-    let rows = stream::unfold(spawn_reader(table), |mut receiver| async {
+    let rows = stream::unfold(spawn_reader(table, Table::hasher), |mut receiver| async {
         loop {
             match receiver.recv().await? {
                 Read::Line(line, sha256) => {
@@ -123,20 +123,23 @@ pub fn rejected_rows(step: &ImportStep) -> impl Iterator<Item = RejectedRow> + '
     })
 }
 
-pub enum Read {
-    /// A parsed line, and the hash state of the file up to the end of that line.
-    Line(Line, Sha256),
+pub enum Read<T> {
+    /// A parsed line, and the result of `inspect` after that line.
+    Line(Line, T),
     /// The last message, with any error and the question about unread dates.
     End(Option<TableError>, Option<Question>),
 }
 
 /// Reads the table on a blocking thread, because reading from a disk or pipe can block.
-pub fn spawn_reader(mut table: Table) -> mpsc::Receiver<Read> {
+pub fn spawn_reader<T: Send + 'static>(
+    mut table: Table,
+    inspect: impl Fn(&Table) -> T + Send + 'static,
+) -> mpsc::Receiver<Read<T>> {
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
     tokio::task::spawn_blocking(move || {
         let error = loop {
             match table.next() {
-                Ok(Some(line)) => sender.blocking_send(Read::Line(line, table.hasher())).ok()?,
+                Ok(Some(line)) => sender.blocking_send(Read::Line(line, inspect(&table))).ok()?,
                 end => break end.err(),
             }
         };

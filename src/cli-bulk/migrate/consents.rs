@@ -15,7 +15,11 @@ use super::{
     loader::Loader,
     revocations::{RevocationCounts, RevokedFile},
 };
-use crate::{batch_writer::BatchWriter, import::undo::namespace_flag, mapping::set_conditions};
+use crate::{
+    batch_writer::BatchWriter,
+    import::{groups, undo::namespace_flag},
+    mapping::set_conditions,
+};
 
 /// Record the consents in a file as opt-ins, each with its original date and evidence
 ///
@@ -94,6 +98,11 @@ impl ConsentsArgs {
         let (input, job) = args.open(&mut mapping, "", session).await?;
         let purpose = &job.lookup.template.purpose;
         self.check_purpose(purpose, session).await?;
+        let types = groups::type_rules(session).await?;
+        if let Some(kind) = mapping.columns.values().find(|kind| types.is_group(kind)) {
+            let message = format!("`{kind}` is a group type, and a group gives no consent");
+            return Err(CommandError::usage(message).advise("pass --column ignore=NAME instead"));
+        }
         let mut consents = Consents::open(input, mapping).map_err(|error| args.failure(&error))?;
         for note in consents.notes() {
             output.note(note);

@@ -4,7 +4,9 @@ use clap::Args;
 use futures::TryStreamExt as _;
 use refrain_cli_client::{CommandError, CommandResult, Session, warn};
 use refrain_client::{Client, Outcome};
-use refrain_domain::{Detail, Event, FEATURE_LEVEL, usual_deciding_type};
+use refrain_domain::{
+    Detail, Event, FEATURE_LEVEL, Feature, default_purposes, usual_deciding_type,
+};
 use refrain_proto::v1::{
     ConfigureNamespaceRequest, EventKind, ExportRequest, NamespaceSettings, PendingChange,
     ProposeChangeRequest, Purpose, PutPurposeRequest, pending_change::Change,
@@ -12,8 +14,10 @@ use refrain_proto::v1::{
 use serde_json::json;
 use tonic::Code;
 
+use crate::registry::purpose::parse;
+
 /// The changes that users notice, by the feature level that introduces them.
-const CHANGES: [(u32, &str); 9] = [
+const CHANGES: [(u32, &str); 11] = [
     (20, "a shared phone number joins no further people; those it has joined stay one person"),
     (20, "a new opt-in by account revokes an unsubscribe by address, also for a later address"),
     (20, "of two subscribed addresses with only a number in common, an unsubscribe denies one"),
@@ -23,6 +27,8 @@ const CHANGES: [(u32, &str); 9] = [
     (20, "a change of the parent, the linked types or the GPC purposes takes effect at once"),
     (20, "a check reports a bounce as BOUNCED instead of OPTED_OUT"),
     (20, "a default for EU also applies to its territories with their own codes, such as RE"),
+    (20, "an unchanged built-in child, such as marketing.email, follows its parent's defaults"),
+    (20, "a consent to a channel covers its topics, even those that were added after the consent"),
 ];
 
 /// Enable the features of a new Refrain version
@@ -46,7 +52,13 @@ impl UpgradeArgs {
         let Session { client, output, .. } = session;
         let mut level = client.cluster_status().await?.feature_level;
         let pending = CHANGES.iter().filter(|(since, _)| *since > level);
-        let changes: Vec<&str> = pending.map(|(_, change)| *change).collect();
+        let mut changes: Vec<String> = pending.map(|(_, change)| (*change).to_owned()).collect();
+        // The upgrade itself does not require the permission to list purposes.
+        if level < Feature::ParentDefaults.level()
+            && let Ok(listed) = client.purposes().await
+        {
+            changes.extend(new_denials(&listed.purposes));
+        }
         let mut lines = Vec::new();
         if !changes.is_empty() {
             lines.push(format!(
@@ -114,6 +126,7 @@ impl UpgradeArgs {
                 default_deny: purpose.default_deny,
                 also_denied_by: purpose.also_denied_by.clone(),
                 regions: purpose.regions.clone(),
+                inherited: purpose.inherited.clone(),
                 consent_text: purpose.consent_text.clone(),
                 deciding_type: usual.to_string(),
                 ..Purpose::default()
@@ -184,6 +197,17 @@ impl UpgradeArgs {
         }
         Ok(())
     }
+}
+
+/// Describes the unchanged built-in children that start to deny once they follow their parents.
+fn new_denials(purposes: &[Purpose]) -> impl Iterator<Item = String> {
+    let find = |name: &str| parse(purposes.iter().find(|one| one.name == name)?);
+    default_purposes().into_iter().filter_map(move |built_in| {
+        let child = purposes.iter().find(|one| one.name == built_in.name.as_str())?;
+        let parent = find(built_in.name.parent()?)?;
+        (child.schema_version == 1 && !parse(child)?.denies(None) && parent.denies(None))
+            .then(|| format!("{} starts to deny by default where {} does", child.name, parent.name))
+    })
 }
 
 /// Raises the feature level. A large cluster can need several deadlines to convert its data.

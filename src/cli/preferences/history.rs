@@ -110,9 +110,12 @@ fn as_text(response: &GetPreferencesResponse, paint: Paint) -> String {
                             date.split('T').next().unwrap_or_default()
                         )
                     });
-                Plain.cell(
-                    describe_reason(decision.reason()).to_owned() + &again.unwrap_or_default(),
-                )
+                let reason = if decision.depends_on_region {
+                    "denied by default in some regions, and the person's region is unknown"
+                } else {
+                    describe_reason(decision.reason())
+                };
+                Plain.cell(reason.to_owned() + &again.unwrap_or_default())
             }),
         ],
     );
@@ -146,7 +149,11 @@ fn as_text(response: &GetPreferencesResponse, paint: Paint) -> String {
         )
     };
     let revision = format!("as of revision {}", group_digits(response.revision));
-    format!("{decisions}\n\n{records}\n\n{}", paint.text(Dim, revision))
+    let regions = match &*response.regions.join(", ") {
+        "" => String::new(),
+        regions => format!("\n\nStored region: {regions}"),
+    };
+    format!("{decisions}\n\n{records}{regions}\n\n{}", paint.text(Dim, revision))
 }
 
 impl HistoryArgs {

@@ -1,7 +1,7 @@
 //! `refrain identifiers`: links, unlinks and marks identifiers.
 
 use clap::{Subcommand, ValueEnum};
-use refrain_cli_bulk::import::links::LinkFileArgs;
+use refrain_cli_bulk::import::links::{LinkFileArgs, link_failure};
 use refrain_cli_client::{
     CommandResult, Good, JOINED_ACCOUNTS, ProposeArgs, RequestArgs, Session, SubjectArgs,
     group_digits, json,
@@ -115,15 +115,23 @@ impl IdentifiersCommand {
                 } else {
                     "the person's past and future opt-outs apply to these identifiers"
                 };
+                let count = identifiers.len();
                 let link = LinkIdentifiersRequest {
                     request_id: request.id(session),
                     namespace: String::new(),
                     identifiers,
-                    region: String::new(),
+                    region: list.region().map_or_default(|region| region.to_string()),
                 };
-                let response = session.client.link_identifiers(link).await?;
+                let response = session.client.link_identifiers(link).await.map_err(link_failure)?;
                 let warns = |reason: &str| response.warnings.iter().any(|one| one.reason == reason);
-                let mut text = if response.changed {
+                let is_single = count - usize::from(warns("GROUP_UNCHANGED")) < 2;
+                let mut text = if let Some(region) = list.region().filter(|_| is_single) {
+                    let outcome = if response.changed { "stored" } else { "nothing changed by" };
+                    format!(
+                        "{outcome} the region {region}, revision {}",
+                        group_digits(response.revision)
+                    )
+                } else if response.changed {
                     let linked = session.output.paint.text(Good, "linked");
                     let revision = group_digits(response.revision);
                     let effect = if warns("VALUE_SHARED") {
@@ -131,8 +139,10 @@ impl IdentifiersCommand {
                     } else {
                         effect
                     };
+                    let region =
+                        list.region().map_or_default(|one| format!(" with the region {one}"));
                     format!(
-                        "{linked}, revision {revision}: {effect}\n\
+                        "{linked}{region}, revision {revision}: {effect}\n\
                          consents, bounces and erasures do not follow links"
                     )
                 } else if warns("VALUE_PLACEHOLDER") {

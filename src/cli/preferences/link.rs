@@ -73,6 +73,10 @@ pub struct PageLinkArgs {
     #[arg(long)]
     for_site: bool,
 
+    /// Region of the person: EU, a country such as DE, or a subdivision such as US-CA
+    #[arg(long, value_name = "REGION", default_value = "")]
+    region: String,
+
     /// Public base URL of your nodes, such as <https://optout.example.com>
     #[arg(long, value_name = "URL", value_parser = parse_base)]
     base: Option<String>,
@@ -88,7 +92,7 @@ impl PageLinkArgs {
             identifiers: self.subject.identifiers()?,
             minutes: self.minutes,
             for_site: self.for_site,
-            region: String::new(),
+            region: self.region,
         };
         let link = session.client.create_page_link(request).await?;
         let output = &session.output;

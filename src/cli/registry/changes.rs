@@ -186,6 +186,7 @@ mod tests {
                 "linked_types": [],
                 "identifier_types": [],
                 "type_aliases": [],
+                "group_types": [],
                 "family_purposes": [],
                 "devices_inherit": null,
                 "ask_again_after_days": null,

@@ -75,6 +75,14 @@ pub struct ConfigureArgs {
     #[arg(long, value_name = "ALIAS=TYPE", value_delimiter = ',')]
     type_aliases: Vec<String>,
 
+    /// Comma-separated identifier types that stand for groups of people, such as `workspace`, or
+    /// `none`
+    ///
+    /// A group's opt-out denies every check that names the group. Replaces the current list. Every
+    /// change requires --propose.
+    #[arg(long, value_name = "TYPES", value_delimiter = ',')]
+    group_types: Vec<String>,
+
     /// Number of days after an opt-out before a person may be asked to opt in again
     #[arg(long, value_name = "DAYS")]
     ask_again_after: Option<u32>,
@@ -159,6 +167,9 @@ async fn list(session: &Session) -> CommandResult {
             ("TYPE ALIASES", &|(_, settings)| {
                 Plain.cell(non_empty_or(&settings.type_aliases.join(" "), "none"))
             }),
+            ("GROUP TYPES", &|(_, settings)| {
+                Plain.cell(non_empty_or(&settings.group_types.join(" "), "none"))
+            }),
             ("FAMILY PURPOSES", &|(_, settings)| {
                 Plain.cell(non_empty_or(&settings.family_purposes.join(" "), "none"))
             }),
@@ -227,14 +238,14 @@ impl ConfigureArgs {
             phone_country: self.phone_country,
             identifier_types: self.identifier_types,
             type_aliases: self.type_aliases,
-            group_types: Vec::new(),
+            group_types: self.group_types,
             family_purposes: self.family_purposes,
             devices_inherit: self.devices_inherit,
         };
         let summary = labels::settings(&settings);
         if summary.is_empty() {
             let message = "nothing to change; specify --gpc-purpose, --linked-types, \
-                 --identifier-types, --type-aliases, --ask-again-after, --parent, \
+                 --identifier-types, --type-aliases, --group-types, --ask-again-after, --parent, \
                  --phone-country, --family-purposes or --devices-inherit";
             return Err(CommandError::usage(message));
         }

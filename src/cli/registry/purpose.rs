@@ -58,8 +58,10 @@ pub struct PutArgs {
 
     /// Deny this purpose by default, when a person has no recorded preference
     ///
-    /// Pass --default-deny=false to allow the purpose by default. This flag is required for a new
-    /// purpose. If omitted for an existing purpose, the setting is unchanged.
+    /// Pass --default-deny=false to allow the purpose by default. With this flag, the purpose stops
+    /// following its parent and keeps its current regional defaults. Without it, an existing
+    /// purpose is unchanged and a new child follows its parent. A new top-level purpose requires
+    /// the flag.
     #[arg(
         long,
         value_name = "BOOL",
@@ -68,6 +70,11 @@ pub struct PutArgs {
         default_missing_value = "true"
     )]
     default_deny: Option<bool>,
+
+    /// Remove the purpose's own defaults, so that it follows its parent outside the regions of
+    /// --default-in
+    #[arg(long, conflicts_with_all = ["default_deny", "essential"])]
+    follow_parent: bool,
 
     /// Mark the purpose as essential, so that people cannot opt out of it [default: unchanged]
     #[arg(
@@ -204,18 +211,19 @@ impl PutArgs {
             ));
         }
         let essential = self.essential.unwrap_or(existing.essential);
-        let mut regions = existing.regions;
+        // A request without `default_deny` follows the parent, and lists only the own regions. The
+        // node rejects it if there is no default to follow.
+        let has_own = !self.follow_parent && !existing.follows_parent() && !existing.essential;
+        let default_deny = self.default_deny.or(existing.default_deny.filter(|_| has_own));
+        let mut regions = existing.regions.clone();
+        regions
+            .retain(|old| default_deny.is_some() || !self.follow_parent && !existing.inherits(old));
         regions.retain(|old| !self.default_in.iter().any(|new| new.region == old.region));
         regions.extend(self.default_in);
         let purpose = Purpose {
             name: self.name,
             description: self.description.unwrap_or(existing.description),
-            // If `--default-deny` is omitted, keep the purpose's current default decision. New
-            // purposes and purposes that are currently essential have no default decision to keep.
-            // For those purposes, the field stays unset and the node rejects the request.
-            default_deny: self
-                .default_deny
-                .or(existing.default_deny.filter(|_| !existing.essential)),
+            default_deny,
             essential,
             also_denied_by: match also_denied_by {
                 Some(others) => others,
@@ -238,7 +246,7 @@ impl PutArgs {
         };
         if let Some(current) = current {
             confirm_update(current, &purpose, &purposes, self.yes, session)?;
-        } else if purpose.default_deny == Some(false) && !essential {
+        } else if effective(&purpose, &purposes).is_some_and(|new| is_allowed_somewhere(&new)) {
             confirm_sibling_opt_outs(&purpose, self.yes, session).await?;
         }
         if self.change.propose {
@@ -261,6 +269,27 @@ impl PutArgs {
     }
 }
 
+/// Converts a purpose. Returns `None` for an invalid definition, which the node reports.
+pub fn parse(purpose: &Purpose) -> Option<refrain_domain::Purpose> {
+    convert::purpose(Purpose { schema_floor: 0, ..purpose.clone() }).ok()
+}
+
+/// Converts a request, with the defaults that it takes from its parent in `purposes`.
+fn effective(purpose: &Purpose, purposes: &[Purpose]) -> Option<refrain_domain::Purpose> {
+    let mut parsed = parse(purpose)?;
+    if parsed.origin.follows_parent {
+        let name = parsed.name.parent()?.to_owned();
+        let is_parent = |one: &&Purpose| one.name == name || one.former_names.contains(&name);
+        parsed.follow(&parse(purposes.iter().find(is_parent)?)?);
+    }
+    Some(parsed)
+}
+
+/// Returns whether a nonessential purpose is allowed by default in any region.
+pub fn is_allowed_somewhere(purpose: &refrain_domain::Purpose) -> bool {
+    !purpose.essential && (!purpose.default_deny || purpose.regions.iter().any(|(_, deny)| !deny))
+}
+
 /// Prints the warnings for an update and, on a terminal, asks for confirmation.
 fn confirm_update(
     old: &Purpose,
@@ -269,15 +298,13 @@ fn confirm_update(
     yes: bool,
     session: &Session,
 ) -> Result<(), CommandError> {
-    let parse =
-        |purpose: &Purpose| convert::purpose(Purpose { schema_floor: 0, ..purpose.clone() }).ok();
-    // The node reports an invalid definition.
     let (Some(old), Some(new)) = (parse(old), parse(new)) else {
         return Ok(());
     };
     let others: Vec<_> = purposes.iter().filter_map(parse).collect();
     let PurposeWarnings { consent, descendants } =
         purpose_warnings(&old, &new, &others, str::to_owned);
+    let descendants = descendants.map(|text| text + " with --follow-parent");
     let warnings: Vec<_> = consent.into_iter().chain(descendants).collect();
     for warning in &warnings {
         warn(session.output.format, warning);

@@ -77,6 +77,11 @@ pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
             | "synonyms"
             | "unlinked_aliases"
             | "alias_scan_unfinished"
+            | "group_types"
+            | "unchanged_groups"
+            | "depends_on_region"
+            | "follows_parent"
+            | "inherited_regions"
     ) || matches!(
         field.full_name().trim_start_matches("refrain.v1."),
         "AddNamespaceResponse.event_id"
@@ -108,8 +113,10 @@ pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
             | "Event.reason"
             | "Event.region"
             | "Event.service"
+            | "Explanation.groups"
             | "FoundViolation.opt_out_event_id"
             | "GetPreferencesResponse.linked"
+            | "GetPreferencesResponse.regions"
             | "LinkIdentifiersResponse.event_id"
             | "LinkIdentifiersResponse.joined_accounts"
             | "ListEventsResponse.linked"

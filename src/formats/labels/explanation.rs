@@ -35,17 +35,32 @@ fn last_stated(statement: &Statement) -> Option<(i64, i32)> {
     statement.repeated_at.or(statement.stated_at).map(|at| (at.seconds, at.nanos))
 }
 
+fn is_group(explanation: &Explanation, index: Option<u32>) -> bool {
+    index.is_some_and(|index| explanation.groups.contains(&index))
+}
+
+/// Returns whether a group's opt-out decided the check.
+fn is_veto(explanation: &Explanation) -> bool {
+    is_group(explanation, explanation.identifier)
+        && matches!(explanation.rule(), Rule::OptOut | Rule::DescendantOptOut | Rule::RelatedOptOut)
+}
+
 impl ExplainedCheck<'_> {
     pub fn sentences(&self, explanation: &Explanation) -> Vec<String> {
         let mut all = Vec::new();
         all.extend(self.cause(explanation));
         all.push(self.effect(explanation));
+        if is_veto(explanation) {
+            all.push("The group has decided, and no member's consent outranks it.".to_owned());
+        } else if is_group(explanation, explanation.identifier) {
+            all.push("A group can only deny, and otherwise gets the default.".to_owned());
+        }
         all.extend(explanation.statement.iter().flat_map(origin));
         all.extend(explanation.other_denials.iter().map(|other| {
             format!("{} also denies it for {}.", self.noun(other), self.holder(other))
         }));
         all.extend(explanation.outranked.iter().map(|other| self.outranked(explanation, other)));
-        all.extend(explanation.remedy.iter().map(|remedy| self.remedy(explanation, remedy)));
+        all.extend(explanation.remedy.iter().flat_map(|remedy| self.remedies(explanation, remedy)));
         if !explanation.missing_type.is_empty() {
             let noun = identifier_noun(&explanation.missing_type);
             all.push(format!("The message goes to the {noun}, so check that too."));
@@ -110,6 +125,7 @@ impl ExplainedCheck<'_> {
         };
         let purpose = self.title(&statement.purpose);
         let event = match statement.kind() {
+            _ if is_veto(explanation) => format!("The group opted out of {purpose}"),
             Kind::Signal if statement.inferred => {
                 format!("Another person's browser sent Global Privacy Control against {purpose}")
             }
@@ -196,6 +212,9 @@ impl ExplainedCheck<'_> {
             Kind::Unconfirmed => "counts only once the person confirms it".to_owned(),
             Kind::EndedConsent => "no longer counts".to_owned(),
             _ if explanation.rule() == Rule::Override => "is suspended".to_owned(),
+            Kind::Consent if is_veto(explanation) && other.identifier != explanation.identifier => {
+                format!("was given for {}, and not for the group", self.holder(other))
+            }
             Kind::Consent if !other.namespace.is_empty() => {
                 format!("counts only in the namespace {}", other.namespace)
             }
@@ -217,6 +236,30 @@ impl ExplainedCheck<'_> {
             }
         };
         format!("{} {why}.", self.noun(other))
+    }
+
+    /// Describes a remedy. Each group needs its own request, which names no person.
+    fn remedies(&self, explanation: &Explanation, remedy: &Remedy) -> Vec<String> {
+        let is_opt_in = remedy.change() == Change::OptIn;
+        let (groups, identifiers): (Vec<u32>, Vec<u32>) = remedy
+            .identifiers
+            .iter()
+            .partition(|one| is_opt_in && explanation.groups.contains(one));
+        let purposes: Vec<_> = remedy.purposes.iter().map(|name| self.title(name)).collect();
+        let for_group = |index: &u32| {
+            let kind = self.types.get(*index as usize).unwrap_or(&"TYPE");
+            format!(
+                "If the group agrees, record an opt-in to {} in a separate request that names only \
+                 {}, as with `refrain opt-in --id {kind}:ID`.",
+                purposes.join(" and "),
+                self.identifier(Some(*index))
+            )
+        };
+        let mut all: Vec<_> = groups.iter().map(for_group).collect();
+        if groups.is_empty() || !identifiers.is_empty() {
+            all.push(self.remedy(explanation, &Remedy { identifiers, ..remedy.clone() }));
+        }
+        all
     }
 
     fn remedy(&self, explanation: &Explanation, remedy: &Remedy) -> String {

@@ -71,7 +71,7 @@ pub fn event_kind(kind: EventKind) -> &'static str {
         EventKind::EvidenceRead => "Evidence read",
         EventKind::EvidenceKeysExported => "Evidence keys exported for a backup",
         EventKind::Repeated => "Opt-out repeated for",
-        EventKind::Region => "Person's region set by a point-in-time restore",
+        EventKind::Region => "Person's region set",
         EventKind::JournalKey => "Checkpoint signing key changed",
         EventKind::Linked => "Identifiers linked",
         EventKind::Unlinked => "Identifiers unlinked",
@@ -184,6 +184,10 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
         ("Events to remove", removed),
         ("Events that stay", kept),
     ];
+    if !erasure.unchanged_groups.is_empty() {
+        let groups = identifier_counts(&erasure.unchanged_groups).join(", ");
+        fields.push(("Groups", format!("{groups} (not erased with a person)")));
+    }
     if erasure.opted_out_devices > 0 {
         let devices = pluralize(erasure.opted_out_devices.into(), "device");
         fields.push(("Still opted out", format!("{devices} (not erased)")));
@@ -226,7 +230,7 @@ pub fn describe_event(event: &Event) -> String {
             .as_ref()
             .map(|node| format!("{} {}", membership_action(node.act()), node.node_id)),
         event.schema_floor.as_ref().map(|floor| format!("version {}", floor.version)),
-        event.purpose_rule.as_ref().map(|rule| purpose_rule(rule).to_owned()),
+        event.purpose_rule.as_ref().map(purpose_rule),
         new_parent(event),
         event.removed_events.map(|count| pluralize(count, "event")),
         event.override_terms.as_ref().map(|terms| {
@@ -248,12 +252,22 @@ pub fn new_parent(event: &Event) -> Option<String> {
 }
 
 /// Summarizes the rule of a purpose after a change.
-pub fn purpose_rule(rule: &PurposeRule) -> &'static str {
-    match rule {
-        PurposeRule { removed: true, .. } => "removed",
+pub fn purpose_rule(rule: &PurposeRule) -> String {
+    let default = match rule {
+        PurposeRule { removed: true, .. } => return "removed".to_owned(),
         PurposeRule { essential: true, .. } => "essential",
         PurposeRule { default_deny: true, .. } => "denied by default",
         _ => "allowed by default",
+    };
+    if !rule.follows_parent {
+        return default.to_owned();
+    }
+    let regions = rule.denied_in.iter().chain(&rule.allowed_in);
+    let own: Vec<_> =
+        regions.filter(|one| !rule.inherited_regions.contains(one)).cloned().collect();
+    match &*own.join(", ") {
+        "" => format!("{default} (from the parent)"),
+        own => format!("{default} (from the parent), with its own default in {own}"),
     }
 }
 

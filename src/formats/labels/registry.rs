@@ -139,7 +139,8 @@ pub fn remaining_opt_outs(remaining: &[RemainingOptOut]) -> Vec<String> {
             true,
             "An opt-out still denies",
             "for an identifier in this request. If the person has consented since, record that for \
-             each of their identifiers.",
+             each of their identifiers. Name each purpose, because an opt-in to its parent does \
+             not revoke its opt-out.",
         ),
         (
             false,
@@ -211,16 +212,25 @@ pub fn describe_identifier(identifier: &Identifier) -> String {
     }
 }
 
-/// Describes a purpose's default decision, including regional defaults.
+/// Describes a purpose's default decision, including regional defaults. Those from the parent come
+/// first.
 pub fn describe_default(purpose: &Purpose) -> String {
     let decision = |denied| if denied { "denied" } else { "allowed" };
     if purpose.essential {
         return "always allowed (essential)".to_owned();
     }
-    let regions = purpose.regions.iter();
-    let regions =
-        regions.map(|regional| format!(", {} in {}", decision(regional.deny), regional.region));
-    decision(purpose.default_deny()).to_owned() + &regions.collect::<String>()
+    let regions = |is_inherited| -> String {
+        let entries = purpose.regions.iter().filter(|one| purpose.inherits(one) == is_inherited);
+        entries.map(|one| format!(", {} in {}", decision(one.deny), one.region)).collect()
+    };
+    let general = match purpose.default_deny.map(decision) {
+        None => "the same as the parent".to_owned(),
+        Some(default) if purpose.follows_parent() => {
+            format!("{default}{} (from the parent)", regions(true))
+        }
+        Some(default) => default.to_owned(),
+    };
+    general + &regions(false)
 }
 
 /// Describes a purpose's `also_denied_by` list, consent text, deciding type and former names.

@@ -53,8 +53,8 @@ async fn history_and_preferences_print_state() {
 #[tokio::test]
 async fn purpose_put_keeps_fields_without_flags() {
     let node = ada_and_grace().await;
-    // The CLI must not choose a default decision for a new purpose.
-    let text = run_as(&node, "ada", "purpose put marketing.push", 65).await;
+    // The CLI must not choose a default decision for a new top-level purpose.
+    let text = run_as(&node, "ada", "purpose put push", 65).await;
     assert_contains(&text, &["--default-deny"]);
     run_text(&node, "purpose put marketing.push --default-deny").await;
     let text = run_text(&node, "purpose list").await;
@@ -303,8 +303,9 @@ async fn cluster_upgrade_proposes_a_missing_deciding_type_once() {
 async fn cluster_upgrade_sets_a_missing_deciding_type_without_principals() {
     let node = Node::start().await;
     run_text(&node, "purpose remove marketing.sms").await;
-    run_text(&node, "purpose put marketing.sms --default-deny").await;
+    run_text(&node, "purpose put marketing.sms").await;
     let upgraded = run_json(&node, "cluster upgrade").await;
     assert_eq!(upgraded["settings"], json!(["set the deciding type `phone` for marketing.sms"]));
+    assert!(purpose(&node, "marketing.sms").await["inherited"].is_object());
     assert_eq!(run_json(&node, "cluster upgrade").await["settings"], json!([]));
 }

@@ -186,6 +186,9 @@ async fn invalid_file_changes_nothing() {
         ("purpose.service.default_deny = false", "essential = false"),
         ("[namespace]\na.parent = 'b'\nb.parent = 'default'", "nested"),
         ("[purpose.new]", "default_deny"),
+        ("[purpose.'service.new']", "parent is essential"),
+        ("purpose.'sale.new'.follows_parent = false", "requires `default_deny`"),
+        ("purpose.'sale.new' = { follows_parent = true, default_deny = true }", "conflicts"),
         ("[purpose.profiling]", "renamed to `scoring`"),
         ("purpose.sale.also_denied_by = ['shring']", "does not exist"),
         ("purpose.sale.regions.Europe = 'deny'", "region"),
@@ -203,11 +206,41 @@ async fn invalid_file_changes_nothing() {
 async fn stricter_parent_names_children_that_stay_allowed() {
     let node = ada_and_grace().await;
     let file = r#"
+        purpose."advertising.contextual".regions.DE = "allow"
         purpose.advertising.regions.EU = "deny"
-        purpose."advertising.targeted".default_deny = true
     "#;
-    let output = apply(&node, file, "", 0).await;
+    let output = apply(&node, file, "--dry-run", 2).await;
     assert_contains(&output, &["do not apply to advertising.contextual;"]);
+}
+
+#[tokio::test]
+async fn parent_and_followers_apply_in_one_run() {
+    let (first, second) = (ada_and_grace().await, ada_and_grace().await);
+    let file = r#"
+        purpose.marketing.regions.EU = "deny"
+        purpose."marketing.email" = { follows_parent = true, regions = { CA = "deny" } }
+        [purpose."marketing.email.news"]
+    "#;
+    assert!(!apply(&first, file, "", 0).await.contains("warning"));
+    assert_contains(&apply(&first, file, "-o json", 0).await, &[r#""changes":[]"#]);
+    let check = "check --email a@example.com --purpose marketing.email.news --region";
+    for (region, status) in [("DE", 3), ("CA", 3), ("US", 0)] {
+        run_as(&first, "ada", &format!("{check} {region}"), status).await;
+    }
+    let exported = export(&first).await;
+    assert_eq!(exported.matches("EU = ").count(), 1, "{exported}");
+    apply(&first, &exported, "--dry-run", 0).await;
+    apply(&second, &exported, "", 0).await;
+    assert_eq!(export(&second).await, exported);
+
+    let pinned = apply(&first, "purpose.'marketing.sms'.default_deny = true", "", 0).await;
+    assert_contains(&pinned, &["- follows_parent = true", r#"+ regions = { EU = "deny" }"#]);
+    let file = "purpose.'marketing.sms' = { follows_parent = true, regions = {} }
+        namespace.default.group_types = ['workspace']";
+    apply(&first, file, "", 2).await;
+    apply(&first, file, "", 2).await;
+    assert_eq!(approve_all(&first).await, 2);
+    apply(&first, file, "--dry-run", 0).await;
 }
 
 #[tokio::test]

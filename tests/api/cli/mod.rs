@@ -7,6 +7,7 @@ mod defaults;
 mod erase;
 mod lists;
 mod questions;
+mod topics;
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
 
@@ -287,8 +288,9 @@ async fn opt_out_applies_to_linked_identifiers() {
 #[tokio::test]
 async fn purpose_put_warns_about_side_effects_and_saves() {
     let node = Node::start().await;
+    run(&mut command_for(&node, "purpose put marketing.email --default-deny=false")).await;
     for (flags, warning) in [
-        ("--default-in EU=deny", Some("do not apply to marketing.email")),
+        ("--default-in EU=deny", Some("do not apply to marketing.email;")),
         ("--default-in EU=deny", None),
         ("--description Offers", None),
         ("--consent-text v1", None),

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 const MAX_FILE_BYTES: u64 = 32 << 20;
 
-/// The API's value for an empty `linked_types` or `type_aliases`. An empty list means "unchanged".
+/// The API's value for an empty list, such as `linked_types`. An empty list means "unchanged".
 pub const NO_TYPES: &str = "none";
 /// The API's value for an empty `identifier_types`.
 pub const ANY_TYPE: &str = "any";
@@ -30,7 +30,9 @@ pub struct RegistryFile {
 pub struct PurposeEntry {
     pub description: Option<String>,
     pub essential: Option<bool>,
+    pub follows_parent: Option<bool>,
     pub default_deny: Option<bool>,
+    /// The purpose's own regional defaults.
     pub regions: Option<BTreeMap<String, DefaultDecision>>,
     pub also_denied_by: Option<Vec<String>>,
     pub consent_text: Option<String>,
@@ -54,6 +56,7 @@ pub struct NamespaceEntry {
     pub linked_types: Option<Vec<String>>,
     pub identifier_types: Option<Vec<String>>,
     pub type_aliases: Option<Vec<String>>,
+    pub group_types: Option<Vec<String>>,
     pub ask_again_after_days: Option<u32>,
     pub family_purposes: Option<Vec<String>>,
     pub devices_inherit: Option<bool>,
@@ -116,7 +119,9 @@ impl From<&Purpose> for PurposeEntry {
         if purpose.essential {
             return Self { description, essential: Some(true), ..Self::default() };
         }
-        let regions = purpose.regions.iter().map(|default| {
+        let follows = purpose.follows_parent();
+        let own = purpose.regions.iter().filter(|default| !purpose.inherits(default));
+        let regions = own.map(|default| {
             let decision =
                 if default.deny { DefaultDecision::Deny } else { DefaultDecision::Allow };
             (default.region.clone(), decision)
@@ -124,7 +129,8 @@ impl From<&Purpose> for PurposeEntry {
         Self {
             description,
             essential: Some(false),
-            default_deny: purpose.default_deny,
+            follows_parent: follows.then_some(true),
+            default_deny: if follows { None } else { purpose.default_deny },
             regions: Some(regions.collect()),
             also_denied_by: Some(purpose.also_denied_by.clone()),
             consent_text: Some(purpose.consent_text.clone()),
@@ -139,6 +145,7 @@ impl From<&NamespaceSettings> for NamespaceEntry {
         settings.linked_types.retain(|name| name != NO_TYPES);
         settings.identifier_types.retain(|name| name != ANY_TYPE);
         settings.type_aliases.retain(|name| name != NO_TYPES);
+        settings.group_types.retain(|name| name != NO_TYPES);
         let has_family_purposes = !settings.family_purposes.is_empty();
         settings.family_purposes.retain(|name| name != NO_TYPES);
         if settings.parent == "-" {
@@ -151,6 +158,7 @@ impl From<&NamespaceSettings> for NamespaceEntry {
             linked_types: Some(settings.linked_types),
             identifier_types: Some(settings.identifier_types),
             type_aliases: Some(settings.type_aliases),
+            group_types: Some(settings.group_types),
             ask_again_after_days: settings.ask_again_after_days,
             family_purposes: has_family_purposes.then_some(settings.family_purposes),
             devices_inherit: settings.devices_inherit,

@@ -18,7 +18,10 @@ use self::{
     file::{NO_TYPES, RegistryFile, assignment, list_or},
     plan::{Action, Registry, Step},
 };
-use super::{identifier_types, purpose::uncovered_siblings};
+use super::{
+    identifier_types,
+    purpose::{is_allowed_somewhere, uncovered_siblings},
+};
 
 /// The most entries outside the file that the text output names.
 const MAX_NAMED: usize = 5;
@@ -75,9 +78,12 @@ impl ApplyArgs {
         let mut needs_yes = false;
         for step in &steps {
             let update = registry.warnings(&file, step).unwrap_or_default();
-            let blocking = warning(step, session).await.or(update.consent);
+            let desired = registry.desired(&file, &step.name);
+            let is_allowed = desired.as_ref().is_some_and(is_allowed_somewhere);
+            let blocking = warning(step, is_allowed, session).await.or(update.consent);
             needs_yes |= blocking.is_some();
-            warnings.extend(blocking.into_iter().chain(update.descendants));
+            let descendants = update.descendants.map(|text| text + " with `follows_parent = true`");
+            warnings.extend(blocking.into_iter().chain(descendants));
         }
         if !self.dry_run && !warnings.is_empty() {
             confirm(&warnings, needs_yes, self.yes, session)?;
@@ -163,10 +169,11 @@ fn confirm(
 }
 
 /// Describes a consequence of an addition or removal that its difference does not show.
-async fn warning(step: &Step, session: &Session) -> Option<String> {
+/// `is_allowed` is whether a new purpose is allowed by default anywhere.
+async fn warning(step: &Step, is_allowed: bool, session: &Session) -> Option<String> {
     let name = &step.name;
     match &step.action {
-        Action::AddPurpose(purpose) if !purpose.essential && !purpose.default_deny() => {
+        Action::AddPurpose(purpose) if is_allowed => {
             let mut alone = purpose.clone();
             // The purposes in this list may not exist yet.
             alone.also_denied_by.clear();
@@ -234,15 +241,15 @@ fn unused_reason((step, outcome): &(Step, Outcome), given: &str) -> Option<Strin
     }
 }
 
-/// Warns if a step declares types that omit a written one, given the file's aliases.
+/// Warns if a step declares types that omit a written one, given the file's aliases and groups.
 async fn omitted_types(file: &RegistryFile, step: &Step, session: &Session) -> Option<String> {
     let Action::Configure(update) = &step.action else {
         return None;
     };
     let mut update = update.clone();
-    if let Some(aliases) = &file.namespace.get(&step.name)?.type_aliases {
-        update.type_aliases = list_or(aliases, NO_TYPES);
-    }
+    let entry = file.namespace.get(&step.name)?;
+    update.type_aliases = entry.type_aliases.as_ref().map_or_default(|all| list_or(all, NO_TYPES));
+    update.group_types = entry.group_types.as_ref().map_or_default(|all| list_or(all, NO_TYPES));
     identifier_types::omitted(&session.client, &step.name, &update).await
 }
 

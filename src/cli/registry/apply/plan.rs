@@ -16,6 +16,7 @@ use super::file::{
     ANY_TYPE, DefaultDecision, Fields, NO_TYPES, NamespaceEntry, PurposeEntry, RegistryFile,
     fields, list_or,
 };
+use crate::registry::purpose::parse;
 
 type Validated<T> = Result<T, Box<dyn Error>>;
 
@@ -136,24 +137,30 @@ impl Registry {
         namespaces.chain(purposes).collect()
     }
 
+    /// Returns a purpose with the defaults that it will have after the file is applied. Returns
+    /// `None` for an invalid entry, which `plan` reports.
+    pub fn desired(&self, file: &RegistryFile, name: &str) -> Option<refrain_domain::Purpose> {
+        let unlisted = PurposeEntry::default();
+        let entry = file.purpose.get(name).unwrap_or(&unlisted);
+        let mut purpose = parse(&merge(name, entry, self.purposes.get(name)).ok()?)?;
+        if purpose.origin.follows_parent {
+            purpose.follow(&self.desired(file, purpose.name.parent()?)?);
+        }
+        Some(purpose)
+    }
+
     /// Returns the warnings for a step that updates a purpose, given the rest of the file.
     pub fn warnings(&self, file: &RegistryFile, step: &Step) -> Option<PurposeWarnings> {
         let (Action::UpdatePurpose(new) | Action::ProposePurpose(new)) = &step.action else {
             return None;
         };
-        // `plan` reports invalid entries.
-        let merged = |name: &str, entry: Option<&PurposeEntry>| {
-            let unlisted = PurposeEntry::default();
-            let purpose = merge(name, entry.unwrap_or(&unlisted), self.purposes.get(name));
-            convert::purpose(purpose.ok()?).ok()
-        };
-        let old = merged(&step.name, None)?;
-        let new = convert::purpose(new.clone()).ok()?;
+        let old = parse(self.purposes.get(&step.name)?)?;
+        let new = parse(new)?;
         let others: Vec<_> = self
             .purposes
             .keys()
             .filter(|name| name.starts_with(&step.name))
-            .filter_map(|name| merged(name, file.purpose.get(name)))
+            .filter_map(|name| self.desired(file, name))
             .collect();
         Some(purpose_warnings(&old, &new, &others, str::to_owned))
     }
@@ -194,7 +201,18 @@ impl Planner<'_> {
             self.require_purpose(name)?;
         }
         let current = self.registry.purposes.get(name);
-        let desired = convert::purpose(merge(name, entry, current)?)?;
+        let mut desired = convert::purpose(merge(name, entry, current)?)?;
+        if desired.origin.follows_parent
+            && let Some((parent, _)) = name.rsplit_once('.')
+        {
+            if self.registry.desired(self.file, parent).is_some_and(|parent| parent.essential) {
+                return Err("`default_deny` is required, because the parent is essential".into());
+            }
+            // A pending proposal has the parent's current defaults, and must compare as equal.
+            if let Some(parent) = self.registry.purposes.get(parent).and_then(parse) {
+                desired.follow(&parent);
+            }
+        }
         desired.validate()?;
         let mut purpose = responses::purpose(&desired, 0);
         let Some(current) = current else {
@@ -207,9 +225,10 @@ impl Planner<'_> {
 
         let mut must_propose =
             purpose.also_denied_by.is_empty() && !current.also_denied_by.is_empty();
-        if !purpose.essential && purpose.regions.is_empty() && !current.regions.is_empty() {
-            let existing = merge(name, &PurposeEntry::default(), Some(current))?;
-            must_propose |= desired.allows_more_than(&convert::purpose(existing)?);
+        let has_own_default = !purpose.essential && !purpose.follows_parent();
+        if has_own_default && purpose.regions.is_empty() && !current.regions.is_empty() {
+            must_propose |=
+                parse(current).is_some_and(|current| desired.allows_more_than(&current));
             if !must_propose {
                 // A proposal would be rejected as unnecessary. Giving each region the global
                 // default results in the same decisions as removing it.
@@ -266,10 +285,11 @@ impl Planner<'_> {
             };
             let before = match self.registry.namespaces.get(name) {
                 Some(current) => select(current),
-                // A new namespace has no parent, phone country, declared types or aliases.
+                // A new namespace has no parent, phone country, declared types, aliases or groups.
                 None if obstacle.is_some() || update.parent == "-" => continue,
                 None if update.identifier_types == [ANY_TYPE] => continue,
                 None if update.type_aliases == [NO_TYPES] => continue,
+                None if update.group_types == [NO_TYPES] => continue,
                 None => Fields::new(),
             };
             let after = select(&update);
@@ -339,6 +359,7 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
     let PurposeEntry {
         description,
         essential,
+        follows_parent,
         default_deny,
         regions,
         also_denied_by,
@@ -348,7 +369,14 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
     if deciding_type.as_deref() == Some("") {
         return Err("`deciding_type` cannot be empty; use \"none\", or remove the key".into());
     }
-    let mut kept = current.map_or_default(PurposeEntry::from);
+    let stops_following = *follows_parent == Some(false) || default_deny.is_some();
+    let mut kept = match current {
+        // The defaults from the parent become the purpose's own.
+        Some(current) if stops_following => {
+            (&Purpose { inherited: None, ..current.clone() }).into()
+        }
+        current => current.map_or_default(PurposeEntry::from),
+    };
     let description = description.clone().or(kept.description.take());
     let essential = essential.or(kept.essential) == Some(true);
     if essential {
@@ -359,6 +387,18 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
         }
         kept = PurposeEntry::default();
     }
+    let default_deny = match (*follows_parent, default_deny.or(kept.default_deny)) {
+        (Some(true), _) if essential || default_deny.is_some() => {
+            return Err(
+                "`follows_parent = true` conflicts with `default_deny` and `essential`".into()
+            );
+        }
+        (Some(true), _) => None,
+        (Some(false), None) if !essential => {
+            return Err("`follows_parent = false` requires `default_deny`".into());
+        }
+        (_, value) => value,
+    };
     let regions =
         regions.clone().or(kept.regions).into_iter().flatten().map(|(region, decision)| {
             RegionalDefault { region, deny: decision == DefaultDecision::Deny }
@@ -369,7 +409,7 @@ fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validat
         name: name.to_owned(),
         description: description.unwrap_or_default(),
         essential,
-        default_deny: default_deny.or(kept.default_deny),
+        default_deny,
         regions: regions.collect(),
         also_denied_by: also_denied_by.unwrap_or_default(),
         consent_text: consent_text.unwrap_or_default(),
@@ -387,6 +427,7 @@ fn updates(entry: &NamespaceEntry) -> Vec<(&'static str, NamespaceSettings)> {
         linked_types,
         identifier_types,
         type_aliases,
+        group_types,
         ask_again_after_days,
         family_purposes,
         devices_inherit,
@@ -421,6 +462,9 @@ fn updates(entry: &NamespaceEntry) -> Vec<(&'static str, NamespaceSettings)> {
         add("type_aliases", &|update| {
             update.type_aliases = list_or(aliases, NO_TYPES);
         });
+    }
+    if let Some(types) = group_types {
+        add("group_types", &|update| update.group_types = list_or(types, NO_TYPES));
     }
     if let Some(types) = identifier_types {
         add("identifier_types", &|update| {

@@ -1,0 +1,123 @@
+//! Purposes that follow their parents, stored regions, and groups.
+
+use refrain::node::auth::Permission;
+use test_support::assert_contains;
+
+use super::{Shell, apply::approve_all};
+use crate::{
+    principals::{ada_and_grace, grant, with_principals},
+    support::Node,
+};
+
+#[tokio::test]
+async fn follower_keeps_following_until_its_default_is_set() {
+    let shell = Shell::new(Node::start().await);
+    let put = async |flags: &str| shell.expect(&format!("purpose put {flags}"), 0).await;
+    put("marketing.push").await;
+    put("marketing.push --description Push --default-in CA=deny").await;
+    assert!(!put("marketing --default-in EU=deny").await.contains("warning"));
+    let following = "allowed, denied in EU (from the parent), denied in CA";
+    assert_contains(&shell.expect("purpose list", 0).await, &[following]);
+    let pinned = put("marketing.push --default-deny=false").await;
+    assert_contains(&pinned, &["saved: allowed, denied in CA, denied in EU,"]);
+    let stricter = put("marketing --default-deny").await;
+    assert_contains(&stricter, &["do not apply to marketing.push;", "--follow-parent"]);
+    shell.expect("purpose put marketing.push --follow-parent --default-deny", 64).await;
+    let followed = put("marketing.push --follow-parent").await;
+    assert_contains(&followed, &["saved: denied, denied in EU (from the parent),"]);
+}
+
+#[tokio::test]
+async fn opt_out_of_topic_is_named_for_new_sibling_and_general_opt_in() {
+    let shell = Shell::new(Node::start().await);
+    let ada = "--email ada@example.com --purpose marketing.email";
+    shell.script(&format!("purpose put marketing.email.news\n opt-out {ada}.news")).await;
+    let added = shell.expect("purpose put marketing.email.offers", 0).await;
+    assert_contains(&added, &["--also-denied-by marketing.email.news"]);
+    let opted_in = shell.expect(&format!("opt-in {ada} --evidence form"), 0).await;
+    assert_contains(&opted_in, &["still denies marketing.email.news", "Name each purpose"]);
+}
+
+#[tokio::test]
+async fn link_stores_regions() {
+    let principal = |name: &str, of: &[Permission]| (name.to_owned(), vec![grant(of, None, None)]);
+    let limited = principal("crm", &[Permission::Check, Permission::OptOut]);
+    let shell = Shell::new(with_principals([principal("ada", &Permission::ALL), limited]).await);
+    shell.expect("ada: purpose put marketing --default-in EU=deny", 0).await;
+    let preferences = "ada: preferences --email ada@example.com";
+    assert_contains(&shell.expect(preferences, 0).await, &["region is unknown"]);
+    let link = "identifiers link --email ada@example.com --region US-CA";
+    assert_contains(&shell.expect(&format!("crm: {link}"), 77).await, &["requires `opt_in`"]);
+    assert_contains(&shell.expect(&format!("ada: {link}"), 0).await, &["stored the region US-CA"]);
+    assert_contains(&shell.expect(preferences, 0).await, &["Stored region: US-CA"]);
+    shell.expect("ada: page-link --email ada@example.com --region DE", 0).await;
+
+    let rows = "email,id,Country\nb@example.com,71,us\nc@example.com,,US\nd@example.com,73,\n";
+    shell.write("list.csv", &format!("{rows}e@example.com,74,Canada\n"));
+    let link = "identifiers link --file list.csv --column account=id";
+    let unused = shell.expect(&format!("ada: {link} --region US"), 0).await;
+    assert_contains(&unused, &["--region-column Country"]);
+    shell.expect(&format!("ada: {link} --region EU"), 64).await;
+    shell.expect(&format!("ada: {link} --region-column land"), 65).await;
+    let link = format!("{link} --region-column country");
+    assert_contains(&shell.expect(&format!("crm: {link}"), 77).await, &["requires `opt_in`"]);
+    let linked = shell.expect(&format!("ada: {link}"), 65).await;
+    assert_contains(&linked, &["line 5: the region must be a code", "stored the region of 2 rows"]);
+    assert!(!linked.contains("ignored columns"), "{linked}");
+    for (name, status) in [("b", 0), ("c", 0), ("d", 3), ("e", 3)] {
+        let check = format!("ada: check --email {name}@example.com --purpose marketing.email");
+        shell.expect(&check, status).await;
+    }
+}
+
+async fn with_workspaces() -> Shell {
+    let shell = Shell::new(ada_and_grace().await);
+    let configure = "ada: namespace configure default --group-types workspace";
+    assert_contains(&shell.expect(configure, 77).await, &["--propose"]);
+    shell.expect(&format!("{configure} --propose"), 0).await;
+    approve_all(&shell.node).await;
+    assert_contains(&shell.expect("ada: namespace list", 0).await, &["workspace"]);
+    shell.expect("ada: opt-out --id workspace:acme --purpose sale --said-at 2025-01-01", 0).await;
+    shell
+}
+
+#[tokio::test]
+async fn explanation_and_erasure_name_the_group() {
+    let shell = with_workspaces().await;
+    let member = "--email ada@example.com --id workspace:acme";
+    shell.expect(&format!("ada: opt-in {member} --purpose sale --evidence form"), 0).await;
+    let explained = shell.expect(&format!("ada: check {member} --purpose sale --explain"), 3).await;
+    assert_contains(&explained, &["The group opted out", "no member's consent outranks it"]);
+    assert_contains(&explained, &["`refrain opt-in --id workspace:ID`"]);
+    let erased = shell.expect(&format!("ada: erase {member} --yes"), 0).await;
+    assert_contains(&erased, &["1 workspace identifier (not erased"]);
+}
+
+#[tokio::test]
+async fn list_of_members_is_denied_by_their_group_but_never_changes_it() {
+    let shell = with_workspaces().await;
+    let run = async |line: &str, status| {
+        shell.expect(&format!("ada: {line} --column workspace=team"), status).await
+    };
+    let read = |name| std::fs::read_to_string(shell.dir.path().join(name)).unwrap();
+    let at = "2026-01-01T00:00:00Z";
+    let rows = format!("a@example.com,acme,{at}\nb@example.com,pine,{at}\n");
+    shell.write("log.csv", &format!("email,team,sent_at\n{rows}"));
+    run("scrub log.csv --purpose sale", 0).await;
+    run("audit log log.csv --purpose sale", 3).await;
+    for denied in ["log.denied.csv", "log.wrongful.csv"].map(read) {
+        assert!(denied.contains("acme") && !denied.contains("pine"), "{denied}");
+    }
+
+    let rows = "b@example.com,71,pine\nc@example.com,72,pine\nd@example.com,73,77.0\n,,pine\n";
+    shell.write("list.csv", &format!("email,id,team\n{rows}"));
+    let linked = run("identifiers link --file list.csv --column account=id --dry-run", 0).await;
+    assert!(linked.contains("link 3 rows") && !linked.contains("join"), "{linked}");
+    run("migrate consents list.csv --purpose sale --undated", 64).await;
+    let imported = run("import list.csv --purpose sale", 65).await;
+    assert_contains(&imported, &["imported 3 of 4", "names a group but no valid person"]);
+    assert_eq!(imported.matches("applies only to the person").count(), 1, "{imported}");
+    for group in ["pine", "77", "77.0"] {
+        shell.expect(&format!("ada: check --id workspace:{group} --purpose sale"), 0).await;
+    }
+}
