@@ -90,7 +90,7 @@ fn all_grants() -> Vec<Grant> {
     vec![Grant::unlimited(Permissions::of(&Permission::ALL))]
 }
 
-async fn with_two_admins() -> Node {
+pub async fn with_two_admins() -> Node {
     let mailer = vec![Grant::unlimited(Permissions::of(&[Permission::Check]))];
     let names = [("ida", all_grants()), ("ole", all_grants()), ("mailer", mailer)];
     with_principals(names.map(|(name, grants)| (name.to_owned(), grants))).await
@@ -366,7 +366,9 @@ async fn saving_allowed_purpose_names_siblings_with_opt_outs() {
     let node = Node::start().await;
     node.opt_out("ada@example.com", "marketing.email").await;
     node.opt_out("bob@example.com", "marketing").await;
-    for (name, rule, warns) in [("fax", "allow", true), ("post", "deny", false)] {
+    for (name, rule, warns) in
+        [("fax", "allow", true), ("post", "deny", false), ("chat", "parent", true)]
+    {
         let form = format!("name=marketing.{name}&rule={rule}&adding=yes&what=save");
         let page = Browser::new(&node).post("/console/purposes", &form).await;
         page.assert_contains("was saved");
@@ -397,10 +399,12 @@ async fn stale_purpose_form_is_rejected() {
 #[tokio::test]
 async fn stricter_parent_lists_children_that_remain_allowed() {
     let node = Node::start().await;
+    let own = "name=marketing.email&rule=allow&what=save";
+    Browser::new(&node).post("/console/purposes", own).await.assert_contains("was saved");
     for action in ["preview", "save"] {
         let form = format!("name=marketing&rule=allow&denied_in=EU&what={action}");
         let page = Browser::new(&node).post("/console/purposes", &form).await;
-        page.assert_contains("of Marketing do not apply to Marketing email");
+        page.assert_contains("of Marketing do not apply to Marketing email;");
     }
 }
 

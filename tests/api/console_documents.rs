@@ -267,7 +267,7 @@ async fn address_preview_warns_about_type_ended_consent_and_erasure() {
     set_consent_text("v2").await;
     let preview = change_address(&node, "b@example.com", "").await;
     preview.assert_contains("Blocked for the old");
-    preview.assert_contains("region does not carry over");
+    preview.assert_contains("Region to carry over: none");
     preview.assert_contains("A future opt-out recorded in <code>default</code>");
     let subject = json!({ "identifiers": [email(ADA)] });
     (call(&node, "POST", "/v1/default/people:erase", &subject).await).ok();

@@ -157,6 +157,8 @@ def purposes(ida, ole):
     ida.open("/purposes")
     ida.page.locator("#change input[name=name]").fill("marketing.post")
     ida.page.get_by_label("Public description").fill(XSS_PAYLOAD)
+    expect(ida.page.get_by_label("Same as the parent")).to_be_checked()
+    ida.page.get_by_label("Denied until the person opts in").check()
     ida.page.get_by_label("Denied in").fill("eu, gb")
     ida.page.get_by_label("Consent text version").fill("2026-03")
     ida.press("Preview")

@@ -166,7 +166,8 @@ async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result
         h2 {
             @match change {
                 Some(Change::Purpose(purpose)) => {
-                    (titles.list([&purpose.name])) ": " (labels::describe_default(purpose))
+                    (titles.list([&purpose.name])) ": "
+                    (labels::describe_default(&changes::with_parent_defaults(visitor, purpose)))
                 }
                 Some(Change::Floor(_)) => "Accept older versions of the purpose list",
                 Some(Change::Settings(change)) => { "Settings for " (change.namespace) }

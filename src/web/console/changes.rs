@@ -175,6 +175,17 @@ pub async fn effect(
     })
 }
 
+/// Returns a definition with the current defaults of its parent, if it follows them. The API
+/// reports an invalid definition, which is returned unchanged.
+pub fn with_parent_defaults(visitor: &Visitor, requested: &Purpose) -> Purpose {
+    if let Ok(mut purpose) = convert::purpose(requested.clone())
+        && visitor.web.authority().registry().complete_defaults(&mut purpose).is_ok()
+    {
+        return responses::purpose(&purpose, 0);
+    }
+    requested.clone()
+}
+
 /// Returns the warnings for replacing a registered purpose with `new`.
 pub fn purpose_warnings(
     visitor: &Visitor,
@@ -197,6 +208,7 @@ pub fn emphasize(warning: Option<&str>) -> Markup {
 }
 
 fn purpose_effect(visitor: &Visitor, new: &Purpose, titles: &Titles) -> Markup {
+    let new = &with_parent_defaults(visitor, new);
     let registry = visitor.web.authority().registry();
     let old = PurposeName::parse(&new.name)
         .ok()

@@ -38,6 +38,7 @@ pub const NAV_ITEM: NavItem = NavItem {
         "refrain namespace list",
         "refrain namespace add brand",
         "refrain namespace configure brand --parent company",
+        "refrain namespace configure brand --group-types workspace",
         "GET /admin/v1/namespaces",
         "PUT /admin/v1/namespaces/{namespace}",
     ],
@@ -46,7 +47,8 @@ pub const NAV_ITEM: NavItem = NavItem {
 pub const PREVIEW_PATH: &str = "/console/namespaces/{namespace}/preview";
 
 /// The form fields that can be emptied once their setting has a value.
-const CLEARABLE: [&str; 4] = ["parent", "identifier_types", "type_aliases", "family_purposes"];
+const CLEARABLE: [&str; 5] =
+    ["parent", "identifier_types", "type_aliases", "group_types", "family_purposes"];
 
 async fn list_all(visitor: &Visitor) -> Result<Vec<(String, NamespaceSettings)>, Failure> {
     let response = visitor.send(ListNamespacesRequest {}).await?;
@@ -220,6 +222,7 @@ fn edit_form(
             "Type aliases, such as account_id=account",
             &current.type_aliases.join(" "),
         ),
+        ("group_types", "Group types, such as workspace", &current.group_types.join(" ")),
     ];
     let family = (!has_parent(current)).then(|| {
         let label = "Purposes whose opt-outs apply in all child namespaces, wherever they arrive";
@@ -285,6 +288,8 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
         }
         list
     };
+    // Even an unchanged list would require feature level 20.
+    let groups = list_or("group_types", &current.group_types, "none");
     let settings = Some(NamespaceSettings {
         gpc_purposes: fields.split_list("gpc"),
         linked_types: fields.split_list("linked"),
@@ -293,7 +298,7 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
         phone_country: fields.get("country").to_uppercase(),
         identifier_types: list_or("identifier_types", &current.identifier_types, "any"),
         type_aliases: list_or("type_aliases", &current.type_aliases, "none"),
-        group_types: Vec::new(),
+        group_types: if groups == current.group_types { Vec::new() } else { groups },
         family_purposes: list_or("family_purposes", &current.family_purposes, "none"),
         devices_inherit: devices_inherit(fields),
     });

@@ -16,13 +16,13 @@ use super::{
     decisions::{Choice, ChoiceKind, has_record, is_opted_out, topmost},
     identifiers::Identifiers,
     lookup::{KINDS, infer_kind, kind_noun, looks_like_name},
-    other_namespaces, render_person,
+    other_namespaces, region, render_person,
     request_dates::RequestDates,
     typos,
 };
 use crate::{
     console::{
-        components::{Notice, names},
+        components::{Notice, error_message, names},
         titles::Titles,
         visitor::Visitor,
     },
@@ -71,6 +71,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             kind => kind.to_owned(),
         },
         value: fields.get("new").to_owned(),
+        group: None,
     };
     let change = AddressChange { visitor: &visitor, old: &old, new: &new };
     let notice = change.handle(&fields).await.unwrap_or_else(Notice::Failed);
@@ -111,10 +112,13 @@ impl AddressChange<'_> {
         let children: Vec<_> = children.map(|found| found.name).collect();
         let is_in_use = !children.is_empty()
             || !is_linked && (has_record(&preferences) || added.linked_count() > 0);
-        if fields.has("confirmed") && (!is_in_use || fields.has("same_person")) {
-            return self.link().await.map(Notice::Success);
-        }
         let (old_preferences, old_choices) = old.preferences(visitor).await?;
+        // The new address keeps a region of its own.
+        let region =
+            if preferences.regions.is_empty() { old_preferences.regions.first() } else { None };
+        if fields.has("confirmed") && (!is_in_use || fields.has("same_person")) {
+            return self.link(region).await.map(Notice::Success);
+        }
         let events = RequestDates::load(visitor, old, &old_preferences).await?;
         let (erased, old_choices): (Vec<_>, Vec<_>) =
             old_choices.into_iter().partition(|choice| events.is_erasure(choice));
@@ -136,7 +140,7 @@ impl AddressChange<'_> {
                     (kind_noun(inferred)) " " (new.value) "."
                 }
             }
-            (self.consequences(&old_choices))
+            (self.consequences(&old_choices, region))
             @if !erased.is_empty() {
                 p.notice.warning { "This person was erased, and that opt-out will not carry over. \
                     Look up the new address and record an opt-out for it instead." }
@@ -154,7 +158,7 @@ impl AddressChange<'_> {
         }))
     }
 
-    fn consequences(&self, old_choices: &[Choice]) -> Markup {
+    fn consequences(&self, old_choices: &[Choice], region: Option<&String>) -> Markup {
         let opted_out = topmost(old_choices, ChoiceKind::OptOut);
         html! {
             ul {
@@ -169,8 +173,7 @@ impl AddressChange<'_> {
                 }
                 li { "Consent does not carry over. Record it for the new address if the person \
                     gives it." }
-                li { "The person's recorded region does not carry over, so a purpose that is \
-                    blocked only in that region may be allowed for the new address." }
+                li { "Region to carry over: " (region.map_or("none", String::as_str)) "." }
                 li { (self.old_address_note()) }
                 li { "The result lists the namespaces in which you need to repeat the link." }
                 li { "Removing the link later needs a second person's approval." }
@@ -201,8 +204,8 @@ impl AddressChange<'_> {
                 p.notice.warning {
                     strong { "Blocked for the old address, but allowed for the new one: " }
                     (Titles::new(self.visitor).list(lost))
-                    ". A link does not copy the person's region, or consent that has ended or is \
-                     unconfirmed. To keep these blocked, record an opt-out for the new address."
+                    ". A link does not replace a stored region, or copy consent that has ended or \
+                     is unconfirmed. To keep these blocked, record an opt-out for the new address."
                 }
             }
         }
@@ -252,7 +255,7 @@ impl AddressChange<'_> {
         }
     }
 
-    async fn link(&self) -> Result<Markup, Failure> {
+    async fn link(&self, region: Option<&String>) -> Result<Markup, Failure> {
         let Self { visitor, old, new } = *self;
         let request = LinkIdentifiersRequest {
             request_id: String::new(),
@@ -261,6 +264,11 @@ impl AddressChange<'_> {
             region: String::new(),
         };
         let response = visitor.send(request).await?;
+        // The link must succeed even if the user or the cluster cannot store the region.
+        let region_failure = match region {
+            Some(region) => region::store(visitor, new, region).await.err(),
+            None => None,
+        };
         let carried_over = self.verify().await.unwrap_or_else(|_| {
             html! { p { strong { "The opt-outs could not be verified. Look up both addresses." } } }
         });
@@ -271,6 +279,11 @@ impl AddressChange<'_> {
                 " linked to " (old.value) ". Consent was not copied."
             }
             (carried_over)
+            @if let Some(failure) = &region_failure {
+                div.notice.warning {
+                    strong { "The region was not copied." } (error_message(failure))
+                }
+            }
             @if response.joined_accounts {
                 p { strong { "This joined two accounts, which now share their opt-outs." } }
             }
@@ -328,6 +341,7 @@ impl AddressChange<'_> {
                 namespace: child.name.clone(),
                 kind: person.kind.clone(),
                 value: person.value.clone(),
+                group: None,
             });
             let (_, old) = old.preferences(self.visitor).await?;
             let (_, new) = new.preferences(self.visitor).await?;

@@ -9,7 +9,8 @@ use refrain_api::{
 use refrain_base::clock;
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    Decision, Evidence, GetPreferencesResponse, Purpose, SetOptInRequest, SetOptInResponse, Signal,
+    Decision, Evidence, GetPreferencesResponse, Purpose, Reason, SetOptInRequest, SetOptInResponse,
+    Signal,
 };
 
 use super::{
@@ -64,7 +65,9 @@ pub fn form(
     };
     html! {
         details #consent open[is_open] {
-            summary { "Opt this person in" }
+            summary {
+                @if person.is_group(visitor) { "Opt this group in" } @else { "Opt this person in" }
+            }
             form #opt-in method="post" action=(PATH) {
                 (person.hidden_inputs())
                 // If the user resubmits this form later, `last_revision` keeps the opt-in from
@@ -179,7 +182,11 @@ async fn outcome(
     response: &SetOptInResponse,
 ) -> Notice {
     let still_denied = async {
-        let (own, _) = person.preferences(visitor).await?;
+        let (mut own, _) = person.preferences(visitor).await?;
+        // A group's opt-in only revokes its opt-out.
+        if person.is_group(visitor) {
+            own.decisions.retain(|one| one.reason() != Reason::DefaultDeny);
+        }
         let with_linked = linked::load(visitor, person, &own).await?.denied;
         let alone = denied(&own, &linked::Linked::default());
         let alone: Vec<_> = purposes.iter().filter(|name| alone.contains(name)).collect();

@@ -1,7 +1,10 @@
 //! The person lookup form and its parsed input.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
-use refrain_api::status::Failure;
+use refrain_api::{convert, status::Failure};
+use refrain_domain::TypeRules;
 pub use refrain_formats::labels::identifier_noun as kind_noun;
 use refrain_proto::v1::{
     GetPreferencesRequest, GetPreferencesResponse, Identifier, identifier::Form,
@@ -26,6 +29,8 @@ pub struct PersonQuery {
     pub namespace: String,
     pub kind: String,
     pub value: String,
+    /// A group to include in the decisions. No action on the page names it.
+    pub group: Option<Box<Self>>,
 }
 
 impl PersonQuery {
@@ -35,11 +40,18 @@ impl PersonQuery {
             "" => split_kind(who).unwrap_or_else(|| (infer_kind(who), who)),
             kind => (kind, who),
         };
-        Self {
+        let query = |kind: &str, value: &str, group| Self {
             namespace: namespaces::selected_name(fields),
             kind: kind.to_owned(),
             value: value.to_owned(),
-        }
+            group,
+        };
+        let group = query(fields.get("group_type"), fields.get("group"), None);
+        query(kind, value, fields.has("group").then(|| Box::new(group)))
+    }
+
+    pub fn is_group(&self, visitor: &Visitor) -> bool {
+        type_rules(visitor, &self.namespace).is_group(&self.kind)
     }
 
     pub fn identifiers(&self) -> Vec<Identifier> {
@@ -93,7 +105,21 @@ impl PersonQuery {
             input type="hidden" name="namespace" value=(self.namespace);
             input type="hidden" name="type" value=(self.kind);
             input type="hidden" name="who" value=(self.value);
+            @if let Some(group) = &self.group {
+                input type="hidden" name="group_type" value=(group.kind);
+                input type="hidden" name="group" value=(group.value);
+            }
         }
+    }
+}
+
+/// Returns a namespace's type settings, or none if the visitor cannot look up people in it.
+fn type_rules(visitor: &Visitor, namespace: &str) -> TypeRules {
+    match convert::namespace(namespace) {
+        Ok(name) if visitor.may_in::<GetPreferencesRequest>(namespace) => {
+            visitor.web.authority().token_settings(&name).types
+        }
+        _ => TypeRules::default(),
     }
 }
 
@@ -154,6 +180,11 @@ pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
         namespaces::selector(visitor, &person.namespace),
         namespaces::declared_types(visitor, &person.namespace)
     );
+    let rules = type_rules(visitor, &person.namespace);
+    let groups: BTreeSet<_> = rules.groups().map(ToString::to_string).collect();
+    custom.retain(|name| !groups.contains(name));
+    custom.extend(groups.clone());
+    let group = person.group.as_deref();
     // If the identifier type is the one that would be inferred from the value, leave the selector
     // on "Automatic". The next search then infers the type from the newly entered value.
     let chosen = if person.kind == infer_kind(&person.value) { "" } else { &person.kind };
@@ -176,6 +207,21 @@ pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
                         }
                         @for kind in &custom {
                             option value=(kind) selected[kind == chosen] { (kind) }
+                        }
+                    }
+                }
+                @if !groups.is_empty() {
+                    label { "Member of (optional)"
+                        input name="group" value=[group.map(|group| &group.value)] maxlength="512"
+                            autocomplete="off" spellcheck="false";
+                    }
+                    label { "Group type"
+                        select name="group_type" {
+                            @for kind in &groups {
+                                option selected[group.is_some_and(|group| group.kind == *kind)] {
+                                    (kind)
+                                }
+                            }
                         }
                     }
                 }

@@ -11,6 +11,7 @@ mod identifiers;
 mod linked;
 mod lookup;
 mod other_namespaces;
+mod region;
 mod reports;
 mod request_dates;
 mod rows;
@@ -72,6 +73,7 @@ pub const NAV_ITEM: NavItem = NavItem {
         "refrain processing --email ada@example.com",
         "refrain opt-out --email ada@example.com --all --channel phone --reference TICKET",
         "refrain identifiers link --email ada@example.com --email ada@example.org",
+        "refrain identifiers link --email ada@example.com --region DE",
         "refrain erase --email ada@example.com",
         "POST /v1/{namespace}/preferences:query",
         "POST /v1/{namespace}/processing:query",
@@ -94,6 +96,7 @@ pub fn routes() -> Router<WebState> {
         .route(documents::CONFIRMATION_PATH, action(documents::confirmation))
         .route(unlink::PATH, action(unlink::submit))
         .route(address::PATH, action(address::submit))
+        .route(region::PATH, action(region::submit))
         .route(erasure::PATH, action(erasure::submit))
         .route(documents::DOSSIER_PATH, action(documents::dossier))
 }
@@ -208,7 +211,7 @@ async fn lookup_result(
     let has_record = has_record(&preferences) || !linked.is_empty();
     let can_opt_out = visitor.may_in::<SetOptOutRequest>(&person.namespace);
     let can_opt_in = visitor.may_in::<SetOptInRequest>(&person.namespace);
-    let can_link = visitor.has_all_purposes(OptOut, &person.namespace);
+    let can_link = !person.is_group(visitor) && visitor.has_all_purposes(OptOut, &person.namespace);
     let can_unlink = visitor.has_all_purposes(Registry, &person.namespace);
     let can_erase = visitor.has_all_purposes(Erase, &person.namespace);
     let can_erase_person = visitor.has_all_purposes(ErasePerson, &person.namespace);
@@ -216,6 +219,7 @@ async fn lookup_result(
         (warnings(person, has_record))
         (warning_notices(&preferences.warnings))
         (elsewhere)
+        (group_notice(visitor, person))
         section aria-labelledby="summary" {
             (summary(&preferences, &choices, violations, &linked, &others.denied))
             (others.notice)
@@ -233,7 +237,7 @@ async fn lookup_result(
                 @if can_opt_in {
                     (consent::form(visitor, person, &preferences, (&purposes, &others), entered))
                 }
-                @if can_link { (address::form(person, entered)) }
+                @if can_link { (address::form(person, entered)) (region::form(person, entered)) }
                 @if can_unlink { (unlink::form(visitor, person, entered)) }
                 @if can_erase { (erase_form(person)) }
                 @if can_erase_person { (erasure::form(person, entered)) }
@@ -241,6 +245,24 @@ async fn lookup_result(
         }
         @if has_record || has_reports { (documents::buttons(visitor, person, &choices, entered)) }
     })
+}
+
+/// Explains whether the page's actions apply to a person or to a group.
+fn group_notice(visitor: &Visitor, person: &PersonQuery) -> Markup {
+    html! {
+        @if person.is_group(visitor) {
+            p.notice { "This is a group. Its opt-out denies every check that names it. Its opt-in \
+                only revokes that opt-out, and gives no consent for its members." }
+        } @else if let Some(group) = &person.group {
+            form.notice method="post" action=(NAV_ITEM.path) {
+                (group.hidden_inputs())
+                p { "The decisions include the " (group.kind) " " strong { (group.value) }
+                    ". Everything else on this page applies only to the person, and no action \
+                     changes or erases the group." }
+                button.quiet type="submit" { "View group" }
+            }
+        }
+    }
 }
 
 /// Renders a notice for each active override that applies to this person. The notices are needed
@@ -344,6 +366,9 @@ fn summary(
         dl {
             @if !linked.is_empty() {
                 dt { "Other identifiers" } dd { (capitalize(&linked.join(", "))) }
+            }
+            @if !preferences.regions.is_empty() {
+                dt { "Region" } dd { (preferences.regions.join(", ")) }
             }
             @let changes = preferences.preferences.iter();
             @if let Some(last) = changes.max_by_key(|record| record.revision) {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use refrain_api::{calls::check::Explained, status::Failure};
-use refrain_domain::{Decision, Reason};
+use refrain_domain::{Decision, Reason, Rejection};
 use refrain_formats::labels::{self, ExplainedCheck};
 use refrain_proto::v1::{
     ExplainRequest, GetPreferencesResponse, SetOptInRequest, SetOptOutRequest,
@@ -17,9 +17,15 @@ use crate::console::{
 
 /// Returns the explanation of each purpose, with the essential ones last.
 pub async fn load(visitor: &Visitor, person: &PersonQuery) -> Result<Vec<Explained>, Failure> {
+    let mut identifiers = person.identifiers();
+    if let Some(group) = &person.group {
+        let why = "this namespace has no such group type; look up the person without a group";
+        group.is_group(visitor).ok_or(Rejection::IdentifierInvalid { why })?;
+        identifiers.extend(group.identifiers());
+    }
     let request = ExplainRequest {
         namespace: person.namespace.clone(),
-        identifiers: person.identifiers(),
+        identifiers,
         purpose: "*".to_owned(),
         schema_version: visitor.schema_version().await?,
         ..Default::default()
@@ -42,11 +48,18 @@ impl Rows<'_> {
         let rows = explained.into_iter().map(|one| {
             let name = one.purpose.as_str();
             let is_allowed = one.verdict.decision == Decision::Allow;
+            let mut decisions = self.preferences.decisions.iter();
+            let depends_on_region = one.verdict.reason == Reason::DefaultDeny
+                && decisions.any(|own| own.purpose == name && own.depends_on_region);
             vec![
                 html! {
                     div class={ "depth-" (name.matches('.').count()) } { (self.titles.list([name])) }
                 },
-                html! { @if is_allowed { span.yes { "Yes" } } @else { span.no { "No" } } },
+                html! {
+                    @if is_allowed { span.yes { "Yes" } }
+                    @else if depends_on_region { span.warn { "Depends on region" } }
+                    @else { span.no { "No" } }
+                },
                 self.explanation(&one),
                 self.buttons(&one),
             ]
@@ -69,7 +82,9 @@ impl Rows<'_> {
             statement.service.clear();
         }
         let title = |name: &str| self.titles.text(name);
-        let check = ExplainedCheck { purpose, types: &[&self.person.kind], title: &title };
+        let mut types = vec![&*self.person.kind];
+        types.extend(self.person.group.iter().map(|group| &*group.kind));
+        let check = ExplainedCheck { purpose, types: &types, title: &title };
         let sentences = check.sentences(&explanation);
         let mut decisions = self.preferences.decisions.iter();
         let ask_again_at =
@@ -91,6 +106,10 @@ impl Rows<'_> {
     /// Renders buttons that reload the page with the purpose selected in one of its forms. They
     /// submit that form, so that it keeps its values.
     fn buttons(&self, one: &Explained) -> Markup {
+        // The second identifier is the group, which the page's forms cannot change.
+        if one.explanation.identifier == Some(1) {
+            return html! {};
+        }
         let (visitor, namespace) = (self.visitor, &self.person.namespace);
         let name = one.purpose.as_str();
         let title = self.titles.text(name);

@@ -44,6 +44,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
         namespace: person.namespace.clone(),
         kind: kind.to_owned(),
         value: fields.get(&format!("with_{kind}")).to_owned(),
+        group: None,
     });
     let others = others.iter().filter(|other| !other.value.is_empty());
     let others: Vec<_> = others.flat_map(PersonQuery::identifiers).collect();

@@ -2,9 +2,11 @@
 
 use maud::{Markup, html};
 use refrain_api::status::Failure;
-use refrain_domain::Rejection;
+use refrain_domain::{Feature, Rejection};
 use refrain_formats::labels;
-use refrain_proto::v1::{Purpose, PutPurposeRequest, RegionalDefault, pending_change::Change};
+use refrain_proto::v1::{
+    InheritedDefaults, Purpose, PutPurposeRequest, RegionalDefault, pending_change::Change,
+};
 use sha2::{Digest as _, Sha256};
 
 use super::NAV_ITEM;
@@ -19,7 +21,8 @@ use crate::{
     sanitize,
 };
 
-const RULES: [(&str, &str); 3] = [
+const RULES: [(&str, &str); 4] = [
+    ("parent", "Same as the parent (denied if there is no parent)"),
     ("deny", "Denied until the person opts in"),
     ("allow", "Allowed until the person opts out"),
     (
@@ -29,7 +32,7 @@ const RULES: [(&str, &str); 3] = [
     ),
 ];
 
-/// Returns `current` with the form's values applied.
+/// Returns `current` with the form's values applied, and without its parent's defaults.
 ///
 /// An empty input clears a setting only if the form was filled with that purpose's values, which
 /// the `editing` field indicates.
@@ -42,17 +45,21 @@ fn edited(fields: &Fields, current: &Purpose) -> Purpose {
     let mut purpose = Purpose {
         name: fields.get("name").to_owned(),
         description: current.description.clone(),
-        default_deny: current.default_deny,
+        default_deny: if current.follows_parent() { None } else { current.default_deny },
         essential: current.essential,
         also_denied_by: current.also_denied_by.clone(),
-        regions: current.regions.clone(),
+        regions: current.regions.iter().filter(|entry| !current.inherits(entry)).cloned().collect(),
         consent_text: current.consent_text.clone(),
         deciding_type: current.deciding_type.clone(),
         ..Purpose::default()
     };
     if fields.has("rule") {
         purpose.essential = fields.get("rule") == "essential";
-        purpose.default_deny = (!purpose.essential).then_some(fields.get("rule") != "allow");
+        purpose.default_deny = match fields.get("rule") {
+            "essential" => None,
+            "parent" if purpose.name.contains('.') => None,
+            rule => Some(rule != "allow"),
+        };
     }
     // The form shows the sanitized description. Keep the original unless it was edited.
     let description = fields.get("description");
@@ -73,10 +80,13 @@ fn edited(fields: &Fields, current: &Purpose) -> Purpose {
 
 /// Returns a hash of the settings that the form overwrites, to detect a stale form.
 fn fingerprint(purpose: &Purpose) -> String {
-    let regions: Vec<_> = purpose.regions.iter().map(|entry| (&entry.region, entry.deny)).collect();
+    let regions = purpose.regions.iter();
+    let regions: Vec<_> =
+        regions.map(|one| (&one.region, one.deny, purpose.inherits(one))).collect();
     let settings = serde_json::json!([
         purpose.description,
         purpose.default_deny,
+        purpose.follows_parent(),
         purpose.essential,
         purpose.consent_text,
         purpose.deciding_type,
@@ -93,8 +103,20 @@ pub fn render(
 ) -> Markup {
     let current = current.filter(|_| !fields.has("adding"));
     let purpose = edited(fields, current.unwrap_or(&Purpose::default()));
+    let can_follow = current.is_none_or(|current| current.name.contains('.'))
+        && visitor
+            .web
+            .authority()
+            .with_local_state(|state| state.supports(Feature::ParentDefaults));
+    let inherited = current.and_then(|current| current.inherited.clone());
+    let inherited = inherited.map(|InheritedDefaults { default_deny, regions }| Purpose {
+        default_deny: Some(default_deny),
+        regions,
+        ..Purpose::default()
+    });
     let rule = match purpose.default_deny {
         _ if purpose.essential => "essential",
+        None if can_follow => "parent",
         Some(false) => "allow",
         _ => "deny",
     };
@@ -142,7 +164,16 @@ pub fn render(
                 }
                 fieldset {
                     legend { "Default for people with no recorded preference" }
-                    @for (value, text) in RULES {
+                    @if let Some(inherited) = &inherited {
+                        p { small {
+                            "From the parent: " (labels::describe_default(inherited)) "."
+                            @if inherited.regions.iter().any(|entry| entry.deny) {
+                                " If you select another default, these regional denials become \
+                                 the purpose's own."
+                            }
+                        } }
+                    }
+                    @for (value, text) in RULES.into_iter().skip(usize::from(!can_follow)) {
                         label.tick {
                             input type="radio" name="rule" value=(value) checked[value == rule];
                             (text)
@@ -212,6 +243,15 @@ fn definition(fields: &Fields, current: &Purpose) -> Result<Purpose, Failure> {
         return Err(invalid(
             "a consent text version cannot be removed; keep the current one or enter a new one",
         ));
+    } else if let Some(default_deny) = purpose.default_deny {
+        // A purpose that stops following keeps its parent's regional denials.
+        for RegionalDefault { region, deny } in current.inherited.iter().flat_map(|of| &of.regions)
+        {
+            if purpose.regions.iter().all(|own| own.region != *region) {
+                let deny = *deny || default_deny;
+                purpose.regions.push(RegionalDefault { region: region.clone(), deny });
+            }
+        }
     }
     Ok(purpose)
 }
@@ -256,9 +296,10 @@ pub async fn submit(
     }
 }
 
-/// Warns if a new purpose is allowed for people who opted out of its siblings.
+/// Warns if a new purpose can be allowed for people who opted out of its siblings.
 async fn sibling_warning(visitor: &Visitor, purpose: &Purpose) -> Result<Markup, Failure> {
-    if purpose.default_deny != Some(false) && purpose.regions.iter().all(|entry| entry.deny) {
+    let is_denied = purpose.default_deny() && purpose.regions.iter().all(|entry| entry.deny);
+    if is_denied || purpose.essential {
         return Ok(Markup::default());
     }
     let request = PutPurposeRequest {
@@ -298,7 +339,7 @@ async fn put(
 ) -> Result<Markup, Failure> {
     // `PutPurpose` treats an empty list as unchanged. Only an approved proposal can clear it, and
     // only a change that permits more can be proposed.
-    if purpose.regions.is_empty() && !current.regions.is_empty() {
+    if !purpose.follows_parent() && purpose.regions.is_empty() && !current.regions.is_empty() {
         return Err(invalid(
             "the last regional default cannot be removed; for the same effect, keep one region \
              and give it the same default as everywhere else",

@@ -25,6 +25,7 @@ pub const NAV_ITEM: NavItem = NavItem {
     equivalents: &[
         "refrain purpose list",
         "refrain purpose put marketing.sms --deny",
+        "refrain purpose put marketing.sms --follow-parent",
         "refrain schema floor",
         "GET /admin/v1/purposes",
         "PUT /admin/v1/purposes/{name}",
