@@ -8,15 +8,18 @@ import (
 
 // LinkIdentifiersRequest links identifiers that belong to one person.
 type LinkIdentifiersRequest struct {
-	// Person must have at least two identifiers.
+	// Person must have at least two identifiers, or one if Region is set.
 	Person Person `json:"identifiers"`
 	// RequestID is the idempotency key, from [Client.NewRequestID]. The default is a new one.
 	RequestID string `json:"-"`
+	// Region is the person's region, which is stored for each identifier. It requires the opt_in
+	// permission if it turns a default DENY into an ALLOW.
+	Region string `json:"region,omitempty"`
 }
 
 // IdentifierLink is the result of [Client.LinkIdentifiers].
 type IdentifierLink struct {
-	// Changed is false, and EventID is empty, if the identifiers were already linked.
+	// Changed is false, and EventID is empty, if the link and the region were already stored.
 	Changed   bool   `json:"changed"`
 	EventID   string `json:"event_id"`
 	Revision  uint64 `json:"revision"`
@@ -109,6 +112,8 @@ type Erasure struct {
 	OtherNamespaces int `json:"other_namespaces"`
 	// IncompleteNamespaces lack a link, so they retain any data about some linked identifiers.
 	IncompleteNamespaces []string `json:"incomplete_namespaces"`
+	// UnchangedGroups has the types of the groups named beside the person. They are not erased.
+	UnchangedGroups []string `json:"unchanged_groups"`
 	// NeedsSeveralAccounts is set in a preview if the erasure would fail with SEVERAL_ACCOUNTS.
 	NeedsSeveralAccounts bool `json:"needs_several_accounts"`
 	// OptedOutDevices counts, in a preview, the devices that lose events and stay opted out.

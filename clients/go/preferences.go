@@ -23,6 +23,8 @@ type Preferences struct {
 	// LastRevision is the revision of the person's last change.
 	LastRevision uint64   `json:"last_revision"`
 	Warnings     Warnings `json:"warnings"`
+	// Regions lists the regions stored for the identifiers. It requires the audit permission.
+	Regions []string `json:"regions"`
 }
 
 // Preference is the latest choice for one identifier and purpose.
@@ -39,6 +41,8 @@ type PurposeDecision struct {
 	Purpose  string `json:"purpose"`
 	Decision string `json:"decision"`
 	Reason   string `json:"reason"`
+	// DependsOnRegion reports that the purpose is denied only because the region is unknown.
+	DependsOnRegion bool `json:"depends_on_region"`
 }
 
 func (p *Preferences) valid() bool { return p.Decisions != nil && p.Revision > 0 }
@@ -81,6 +85,8 @@ type SiteLinkRequest struct {
 	Person Person `json:"identifiers"`
 	// Minutes is the link's lifetime, up to 1,440. The default is 30.
 	Minutes uint32 `json:"minutes,omitempty"`
+	// Region is the person's region, as in [CheckRequest].
+	Region string `json:"region,omitempty"`
 }
 
 // SiteLink identifies a signed-in person to the browser script. It cannot be used to opt in.
@@ -118,6 +124,8 @@ type PageLinkRequest struct {
 	Person Person `json:"identifiers"`
 	// Minutes is the link's lifetime, up to 1,440. The default is 30.
 	Minutes uint32 `json:"minutes,omitempty"`
+	// Region is the person's region, as in [CheckRequest].
+	Region string `json:"region,omitempty"`
 }
 
 // PageLink opens a person's preference center.

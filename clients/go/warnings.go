@@ -9,7 +9,9 @@ import (
 
 const maxLoggedWarnings = 256
 
-// Warning is a likely mistake in an identifier, because of which an opt-out may be missed.
+// Warning is a likely mistake in an identifier, because of which an opt-out may be missed. The
+// reason GROUP_UNCHANGED is only informational: a write applied to the person and not to their
+// group.
 type Warning struct {
 	// Reason is a stable code, such as TYPE_UNKNOWN.
 	Reason         string `json:"reason"`
@@ -20,7 +22,7 @@ type Warning struct {
 }
 
 // Warnings holds the warnings of a response. Unlike a slice, it keeps a struct such as [Answer]
-// comparable. The client also logs each distinct warning once, with log/slog.
+// comparable. The client also logs each distinct mistake once, with log/slog.
 type Warnings struct {
 	encoded string
 }
@@ -63,6 +65,10 @@ type warningLog struct {
 
 func (l *warningLog) record(ctx context.Context, warnings Warnings) {
 	for _, w := range warnings.List() {
+		// This is normal for a service that sends the same identifiers in checks and writes.
+		if w.Reason == "GROUP_UNCHANGED" {
+			continue
+		}
 		isNew, isLast := l.add([2]string{w.Reason, w.IdentifierType})
 		if isNew {
 			slog.WarnContext(ctx, "refrain: "+w.Message, "reason", w.Reason)

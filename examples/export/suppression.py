@@ -51,6 +51,27 @@ class Snapshot:
         self, namespace: str, kind: str, spellings: Sequence[str], purpose: str, parent: str | None = None
     ) -> Literal["deny", "consent", "default"]:
         """Returns the status of one identifier at the time of the export. The normalized spelling comes first."""
+        own, others = self._find(namespace, kind, spellings, purpose, parent)
+        if any(purpose in row["denies"] for row in own) or has_opt_out(others, own, purpose):
+            return "deny"
+        return "consent" if own else "default"
+
+    def vetoes(
+        self, namespace: str, kind: str, spellings: Sequence[str], purpose: str, parent: str | None = None
+    ) -> bool:
+        """Returns whether a group, such as a workspace, denies the purpose for its members."""
+        own, others = self._find(namespace, kind, spellings, purpose, parent)
+        # `denies` also reflects ended and unconfirmed consents, but a group needs no consent.
+        for row in own:
+            narrower = row["purpose"] if is_within(row["purpose"], purpose) else purpose
+            if row.get("opted_out_at") and narrower in row["denies"]:
+                return True
+        return has_opt_out(others, own, purpose)
+
+    def _find(
+        self, namespace: str, kind: str, spellings: Sequence[str], purpose: str, parent: str | None
+    ) -> tuple[list[Row], list[Row]]:
+        """Returns an identifier's own rows for a purpose, and the rows of which only the opt-outs apply."""
         if isinstance(spellings, str):
             raise TypeError("spellings must be a list")
         if not is_normalized(kind, spellings[0]):
@@ -65,17 +86,16 @@ class Snapshot:
             digits = spellings[0].removeprefix("+")
             spellings, suffix = [*spellings, digits], [digits[-10:]]
         own = find(namespace, namespace, spellings)
-        if any(purpose in row["denies"] for row in own):
-            return "deny"
-        # Only the opt-outs of these tokens apply.
         others = find(namespace, namespace, suffix)
         if parent:
             for stored_in in (namespace, parent):
                 others += find(stored_in, parent, [*spellings, *suffix])
-        for other in others:
-            if other.get("opted_out_at") and not any(revokes(row, other, purpose) for row in own):
-                return "deny"
-        return "consent" if own else "default"
+        return own, others
+
+
+def has_opt_out(rows: list[Row], own: list[Row], purpose: str) -> bool:
+    """Returns whether `rows` has an opt-out that no consent in `own` revokes."""
+    return any(row.get("opted_out_at") and not any(revokes(one, row, purpose) for one in own) for row in rows)
 
 
 def revokes(row: Row, opt_out: Row, purpose: str) -> bool:

@@ -19,7 +19,7 @@ MAX_STALENESS = 3 * HEARTBEAT  # maximum time since the last confirmation from t
 MAX_TRACKED = 1 << 18  # maximum number of changed subject tokens to track
 
 types = stubs.types_pb2
-SUBJECTS = {types.EVENT_KIND_OPT_OUT, types.EVENT_KIND_OPT_IN, types.EVENT_KIND_PREFERENCES}
+SUBJECTS = {types.EVENT_KIND_OPT_OUT, types.EVENT_KIND_OPT_IN, types.EVENT_KIND_PREFERENCES, types.EVENT_KIND_REGION}
 HARMLESS = {
     types.EVENT_KIND_NAMESPACE,
     types.EVENT_KIND_CHANGE_PROPOSED,

@@ -251,7 +251,7 @@ impl ClientBuilder {
     }
 
     /// Sets the handler for warnings about identifiers, such as a misspelled type. Defaults to
-    /// `tracing::warn!`.
+    /// `tracing::warn!` for all but the informational `GROUP_UNCHANGED`.
     ///
     /// The handler runs once for each reason and identifier type. It must not block or call the
     /// client.

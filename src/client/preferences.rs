@@ -62,6 +62,8 @@ impl Client {
 
     /// Links identifiers of one person, whose past and future opt-outs then apply to them. A phone
     /// number, device or custom ID is only attached: it does not make its users one person.
+    ///
+    /// A `region` is stored for each identifier. With a region, one identifier is enough.
     pub async fn link_identifiers(
         &self,
         mut request: v1::LinkIdentifiersRequest,

@@ -50,7 +50,10 @@ fn hash(value: impl Hash) -> u64 {
 }
 
 pub(super) fn log(warning: &IdentifierWarning) {
-    tracing::warn!(reason = warning.reason, "{}", warning.message);
+    // This is normal for a service that sends the same identifiers in checks and writes.
+    if warning.reason != "GROUP_UNCHANGED" {
+        tracing::warn!(reason = warning.reason, "{}", warning.message);
+    }
 }
 
 impl Client {

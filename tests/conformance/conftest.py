@@ -28,6 +28,24 @@ def secure(tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
+def groups(tmp_path_factory):
+    """A node with the group type `workspace`. Its parent directory has a token with all permissions."""
+    directory = tmp_path_factory.mktemp("groups")
+    config = directory / "refrain.toml"
+    alice, bob = (
+        run(binary(), "principal", "new", name, "--permissions=all", "--config", config).strip()
+        for name in ("alice", "bob")
+    )
+    (directory / "token").write_text(alice)
+    with Node(directory / "node", "--config", config) as node:
+        configure = ["namespace", "configure", "default", "--group-types=workspace", "--propose"]
+        proposal = run(binary(), *configure, REFRAIN_ENDPOINT=node.address, REFRAIN_TOKEN=alice)
+        change = proposal.split("changes approve ")[1].split()[0]
+        run(binary(), "changes", "approve", change, REFRAIN_ENDPOINT=node.address, REFRAIN_TOKEN=bob)
+        yield node
+
+
+@pytest.fixture(scope="session")
 def packages(tmp_path_factory):
     """A directory with the release's Go and npm packages."""
     directory = tmp_path_factory.mktemp("packages")

@@ -17,7 +17,7 @@ from proxy import Proxy
 
 CALL_TIMEOUT = 60
 SITE_LINK_FORMAT = 4
-WARNING = re.compile(r"\b(TYPE|VALUE|TOKEN)_[A-Z_]+")
+WARNING = re.compile(r"\b(TYPE|VALUE|TOKEN|GROUP)_[A-Z_]+")
 CASES = [
     pytest.param(client, case, fault, id="-".join([client, name, *([fault] if "each_fault" in case else [])]))
     for name, case in tomllib.loads(Path(__file__).with_name("cases.toml").read_text()).items()
@@ -100,6 +100,8 @@ class Session:
                 assert text in self.log.read_text() and secret not in self.log.read_text()
             case {"configure": flags}:
                 self.cluster.cli("namespace", "configure", self.namespace, *flags)
+            case {"cli": arguments}:
+                self.cluster.cli(*arguments)
             case {"nodes": count}:
                 assert len({exchange.node for exchange in self.proxy.exchanges}) >= count
             case {"max_timeout_ms": limit}:
@@ -136,6 +138,11 @@ def test_case(client, case, fault, cluster, request, tmp_path):
             case "https_to_plaintext":
                 settings["endpoints"] = [f"https://{nodes[0].address}"]
                 settings["ca_file"] = str(request.getfixturevalue("secure").directory.parent / "secure/ca.pem")
+            case "groups":
+                node = request.getfixturevalue("groups")
+                settings["endpoints"] = [f"http://{node.address}"]
+                (tmp_path / "token").write_text((node.directory.parent / "token").read_text())
+                settings["token_file"] = str(tmp_path / "token")
             case "secure" | "untrusted" as authority:
                 node = request.getfixturevalue("secure")
                 (tmp_path / "token").write_text(case.get("token") or (node.directory.parent / "token").read_text())

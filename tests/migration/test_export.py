@@ -157,6 +157,59 @@ def test_lookup_agrees_with_checks_after_random_histories(node: Node) -> None:
     assert_lookup_agrees(node, identifiers, [name for name in PURPOSES if name != "marketing"], "brand")
 
 
+def test_export_lists_later_topic_under_migrated_consent(node: Node) -> None:
+    cli(node, "purpose put marketing --default-in EU=deny")
+    with refrain.Client(node.address, deadline=60) as client:
+        said = datetime.now(UTC) - timedelta(days=900)
+        client.opt_in(refrain.email("ada@example.com"), "marketing.email", evidence="old form", expressed_at=said)
+    cli(node, "purpose put marketing.email.news")
+    cli(node, "purpose put marketing.email.partners --default-deny")
+    row, _ = map(json.loads, cli(node, EXPORT).splitlines())
+    assert row["standing"]["allows"] == ["marketing.email", "marketing.email.news"]
+    topics = ["marketing.email.news", "marketing.email.partners"]
+    assert_lookup_agrees(node, [("email", "ada@example.com")], topics, "default")
+
+
+def test_group_lookup_agrees_with_checks_after_random_histories(tmp_path: Path) -> None:
+    config, file, rng = tmp_path / "refrain.toml", tmp_path / "export.jsonl", random.Random(1)
+    for name in ("alice", "bob"):
+        access_token = run(binary(), "principal", "new", name, "--permissions=all", "--config", config)
+        (tmp_path / name).touch(0o600)
+        (tmp_path / name).write_text(access_token)
+    with (
+        Node(tmp_path, "--config", config) as node,
+        refrain.Client(node.address, token_file=tmp_path / "alice", deadline=60) as client,
+    ):
+
+        def admin(command: str) -> str:
+            return cli(node, f"{command} --token-file alice")
+
+        proposal = admin("namespace configure default --group-types workspace --propose")
+        cli(node, f"changes approve {proposal.split('changes approve ')[1].split()[0]} --token-file bob")
+        admin("opt-out --id account:known --all")
+        admin("erase --id workspace:w0 --yes --confirmation erased.html")
+        groups = [f"w{number}" for number in range(100)]
+        for _ in range(400):
+            group = refrain.Identifier("workspace", rng.choice(groups))
+            purpose = rng.choice(PURPOSES[:4])
+            if (draw := rng.random()) < 0.3:
+                client.opt_out(group, rng.choice(["*", purpose, purpose]))
+            else:
+                client.opt_in(group, purpose, evidence="form", confirm=draw < 0.45)
+        admin("purpose put marketing.sms --consent-text v1")
+        admin("purpose put marketing.sms --consent-text v2")
+        file.write_text(admin(EXPORT))
+        snapshot, ignored = Snapshot(file, KEY, ("default", "account", "known")), 0
+        for name in groups:
+            for purpose in PURPOSES[:5]:
+                decision = client.check([refrain.account("member"), refrain.Identifier("workspace", name)], purpose)
+                assert decision.error is None
+                lookup = ("default", "workspace", [name], purpose)
+                assert snapshot.vetoes(*lookup) == (decision.reason == "OPTED_OUT"), (lookup, decision.reason)
+                ignored += bool(decision) and snapshot.decide(*lookup) == "deny"
+        assert ignored, "no group had an ended or unconfirmed consent"
+
+
 def test_incomplete_snapshot_fails(node: Node) -> None:
     # The export must exceed the buffers between the node and the pipe.
     cli(node, "import - --list old --purpose *", "email\n" + "".join(f"c{n}@example.com\n" for n in range(60_000)))

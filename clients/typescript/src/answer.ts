@@ -14,7 +14,10 @@ export interface Answer {
   warnings?: IdentifierWarning[];
 }
 
-/** A likely mistake in an identifier, because of which an opt-out may be missed. */
+/**
+ * A likely mistake in an identifier, because of which an opt-out may be missed. The reason
+ * `GROUP_UNCHANGED` is only informational: a write applied to the person and not to their group.
+ */
 export interface IdentifierWarning {
   /** A stable code, such as `TYPE_UNKNOWN`. */
   reason: string;

@@ -7,10 +7,19 @@ import {
   RefrainError,
   rethrowWithRecorded,
 } from "./errors.js";
-import { type Identifier, identifiers, type Person } from "./identifier.js";
+import { identifiers, type Person } from "./identifier.js";
 import { isObject, type Json, toCamelCase, toSnakeCase } from "./json.js";
 import { Nodes, type Request } from "./nodes.js";
-import { CALL, ERASE, LINK, validate, WATCH, WRITE, warnUnknown } from "./options.js";
+import {
+  CALL,
+  ERASE,
+  IDENTIFIER_LINK,
+  LINK,
+  validate,
+  WATCH,
+  WRITE,
+  warnUnknown,
+} from "./options.js";
 import type * as api from "./types.js";
 import { openWatch, type Watch } from "./watch.js";
 
@@ -136,13 +145,16 @@ export class Client {
     return this.#pageLink(person, options, false);
   }
 
-  /** Makes an opt-out for any of two or more identifiers apply to all of them. */
+  /**
+   * Makes an opt-out for any of two or more identifiers apply to all of them. With a `region`, one
+   * identifier is enough.
+   */
   async linkIdentifiers(
-    person: readonly Identifier[],
-    options: api.WriteOptions = {},
+    person: Person,
+    options: api.IdentifierLinkOptions = {},
   ): Promise<api.IdentifierLink> {
-    validate("linkIdentifiers", options, WRITE);
-    const body = { identifiers: identifiers(person) };
+    validate("linkIdentifiers", options, IDENTIFIER_LINK);
+    const body = { identifiers: identifiers(person), region: options.region || undefined };
     const request = { method: "POST", path: "identifiers:link", body };
     return toCamelCase(await this.#write(request, options, isLink)) as api.IdentifierLink;
   }
@@ -233,7 +245,8 @@ export class Client {
     forSite: boolean,
   ): Promise<api.PageLink> {
     const { abortSignal, minutes } = options;
-    const body = { identifiers: identifiers(person), minutes, for_site: forSite };
+    const region = options.region || undefined;
+    const body = { identifiers: identifiers(person), minutes, region, for_site: forSite };
     const response = await this.#nodes.call(
       { method: "POST", path: "page-links", body, abortSignal },
       ({ path, expires_at }) =>

@@ -49,7 +49,8 @@ export const CLIENT: Names<api.ClientOptions> = {
 };
 export const CALL: Names<api.CallOptions> = names("abortSignal");
 export const WRITE: Names<api.WriteOptions> = { ...CALL, requestId: true };
-export const LINK: Names<api.PageLinkOptions> = { ...CALL, minutes: true };
+export const IDENTIFIER_LINK: Names<api.IdentifierLinkOptions> = { ...WRITE, region: true };
+export const LINK: Names<api.PageLinkOptions> = { ...CALL, ...names("minutes", "region") };
 export const WATCH: Names<api.WatchOptions> = { ...CALL, ...names("fromRevision", "purposes") };
 export const ERASE: Names<api.EraseOptions> = {
   ...WRITE,

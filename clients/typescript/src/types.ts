@@ -67,9 +67,19 @@ export interface OptInOptions extends OptOutOptions {
   confirm?: boolean;
 }
 
+export interface IdentifierLinkOptions extends WriteOptions {
+  /**
+   * The person's region, which is stored for each identifier. Requires the `opt_in` permission if
+   * it turns a default DENY into an ALLOW.
+   */
+  region?: string;
+}
+
 export interface SiteLinkOptions extends CallOptions {
   /** The link's lifetime, up to 1,440. The default is 30. */
   minutes?: number;
+  /** The person's region, as in a check. */
+  region?: string;
 }
 
 export type PageLinkOptions = SiteLinkOptions;
@@ -121,7 +131,15 @@ export type SignalResult = { spooled: true } | (Change & { spooled: false; purpo
 export interface Preferences {
   preferences: { type: string; purpose: string; change: string; receivedAt: string }[];
   /** For display only. Call `check` before you process data. */
-  decisions: { purpose: string; decision: string; reason: string }[];
+  decisions: {
+    purpose: string;
+    decision: string;
+    reason: string;
+    /** Whether the purpose is denied only because the person's region is unknown. */
+    dependsOnRegion?: boolean;
+  }[];
+  /** The regions that are stored for the identifiers. Requires the `audit` permission. */
+  regions?: string[];
   revision: number;
   /** The revision of the person's last change. */
   lastRevision: number;
@@ -139,7 +157,7 @@ export interface SiteLink {
 export type PageLink = SiteLink;
 
 export interface IdentifierLink {
-  /** False if the identifiers were already linked. There is then no `eventId`. */
+  /** False if the link and the region were already stored. There is then no `eventId`. */
   changed: boolean;
   eventId?: string;
   revision: number;
@@ -173,6 +191,8 @@ export interface Erasure {
   otherNamespaces: number;
   /** The namespaces that lack a link, and so retain any data about some linked identifiers. */
   incompleteNamespaces: string[];
+  /** The types of the groups that were named beside the person. They are not erased. */
+  unchangedGroups?: string[];
   /** In a preview, whether the erasure would fail with `SEVERAL_ACCOUNTS`. */
   needsSeveralAccounts?: boolean;
   /** In a preview, the number of devices that lose events and stay opted out. */

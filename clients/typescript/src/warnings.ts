@@ -12,6 +12,8 @@ export class WarningLog {
     if (Array.isArray(results)) for (const item of results) this.record(item?.ok);
     if (!Array.isArray(warnings)) return;
     for (const { reason, identifier_type, message } of warnings.filter(isObject)) {
+      // This is normal for a service that sends the same identifiers in checks and writes.
+      if (reason === "GROUP_UNCHANGED") continue;
       const key = `${reason} ${identifier_type}`;
       if (this.#logged.has(key) || this.#logged.size === MAX_WARNINGS) continue;
       this.#logged.add(key);

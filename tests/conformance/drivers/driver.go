@@ -19,7 +19,7 @@ type step struct {
 	Call, Purpose   string
 	Linked, Preview bool
 	GPC             bool
-	Scope           string
+	Scope, Region   string
 	Identifiers     refrain.Person
 	From            uint64
 	Minutes         uint32
@@ -94,18 +94,30 @@ func run(client *refrain.Client, s step) reply {
 			names = append(names, preference.Purpose)
 		}
 		return outcome("ok", names, err)
+	case "regions":
+		found, err := client.Preferences(ctx, refrain.PreferencesRequest{Person: person})
+		names := []string{}
+		for _, decision := range found.Decisions {
+			if decision.DependsOnRegion {
+				names = append(names, decision.Purpose)
+			}
+		}
+		return outcome("ok", [][]string{append([]string{}, found.Regions...), names}, err)
+	case "unchanged_groups":
+		erasure, err := client.ErasePerson(ctx, refrain.ErasePersonRequest{Person: person, Preview: true})
+		return outcome("ok", erasure.UnchangedGroups, err)
 	case "link":
 		path, err := client.UnsubscribeLink(ctx, person, s.Purpose)
 		return outcome("ok", path, err)
 	case "site_link":
-		link, err := client.SiteLink(ctx, refrain.SiteLinkRequest{Person: person, Minutes: s.Minutes})
+		link, err := client.SiteLink(ctx, refrain.SiteLinkRequest{Person: person, Minutes: s.Minutes, Region: s.Region})
 		return outcome("ok", []any{link.Path, link.ExpiresAt.Unix()}, err)
 	case "page_link":
-		request := refrain.PageLinkRequest{Person: person, Minutes: s.Minutes}
+		request := refrain.PageLinkRequest{Person: person, Minutes: s.Minutes, Region: s.Region}
 		link, err := client.PageLink(ctx, request)
 		return outcome("ok", []any{link.Path, link.ExpiresAt.Unix()}, err)
 	case "link_identifiers":
-		link, err := client.LinkIdentifiers(ctx, refrain.LinkIdentifiersRequest{Person: person})
+		link, err := client.LinkIdentifiers(ctx, refrain.LinkIdentifiersRequest{Person: person, Region: s.Region})
 		note(link.Warnings)
 		return outcome("ok", link.Changed, err)
 	case "erase":

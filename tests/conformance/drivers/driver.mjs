@@ -59,6 +59,15 @@ async function run({
       return ok(noted(await client.optIn(id, purpose, { evidence: "form" })).revision);
     case "preferences":
       return ok(noted(await client.preferences(id)).preferences.map((one) => one.purpose));
+    case "regions": {
+      const { regions = [], decisions } = await client.preferences(id);
+      return ok([
+        regions,
+        decisions.filter((one) => one.dependsOnRegion).map((one) => one.purpose),
+      ]);
+    }
+    case "unchanged_groups":
+      return ok((await client.erasePerson(id, { preview: true })).unchangedGroups);
     case "link":
       return ok(await client.unsubscribeLink(id, purpose));
     case "site_link":
@@ -68,7 +77,7 @@ async function run({
       return ok([path, Date.parse(expiresAt) / 1000]);
     }
     case "link_identifiers":
-      return ok(noted(await client.linkIdentifiers(id)).changed);
+      return ok(noted(await client.linkIdentifiers(id, options)).changed);
     case "erase": {
       const { identifierTypes, confirmation } = await client.erasePerson(id, options);
       return ok([identifierTypes.length, Boolean(confirmation)]);

@@ -40,17 +40,22 @@ def run(call, purpose, identifiers, min_revision=0, gpc=False, **other):
             value = noted(client.opt_in(person, purpose, evidence="form")).revision
         case "preferences":
             value = [one.purpose for one in noted(client.preferences(person)).preferences]
+        case "regions":
+            found = client.preferences(person)
+            value = [list(found.regions), [one.purpose for one in found.decisions if one.depends_on_region]]
+        case "unchanged_groups":
+            value = list(client.erase_person(person, preview=True).unchanged_groups)
         case "link":
             value = client.unsubscribe_link(person, purpose).path
         case "signal":
             noted(client.report_signal(person))
         case "link_identifiers":
-            value = noted(client.link_identifiers(person)).changed
+            value = noted(client.link_identifiers(person, **other)).changed
         case "erase":
             erasure = client.erase_person(person, **other)
             value = [len(erasure.identifier_types), bool(erasure.confirmation)]
         case "site_link" | "page_link":
-            link = getattr(client, call)(person, minutes=other.get("minutes", 0))
+            link = getattr(client, call)(person, **other)
             value = [link.path, link.expires_at.seconds]
         case "report":
             value = len(client.report_processing([refrain.Processing(person, purpose)]).violations)

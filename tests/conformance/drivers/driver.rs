@@ -50,6 +50,7 @@ async fn run(
     warnings: &mut Vec<v1::IdentifierWarning>,
 ) -> Result<Value> {
     let purpose = text(&call["purpose"]);
+    let region = text(&call["region"]);
     let given = call["identifiers"].as_array().context("no identifiers")?;
     let parse = |one: &Value| match one["token"].as_str() {
         Some(token) => identifier::token(text(&one["type"]), token),
@@ -96,6 +97,18 @@ async fn run(
                 found.preferences.into_iter().map(|one| one.purpose).collect()
             })
         }
+        "regions" => {
+            let request = v1::GetPreferencesRequest { identifiers, ..Default::default() };
+            success(client.preferences(request).await, |found| {
+                let regional = found.decisions.into_iter().filter(|one| one.depends_on_region);
+                json!([found.regions, regional.map(|one| one.purpose).collect::<Value>()])
+            })
+        }
+        "unchanged_groups" => {
+            let request =
+                v1::ErasePersonRequest { identifiers, preview: true, ..Default::default() };
+            success(client.erase_person(request).await, |done| done.unchanged_groups.into())
+        }
         "link" => {
             let request = v1::CreateLinkRequest { identifiers, purposes, ..Default::default() };
             success(client.create_link(request).await, |link| link.path.into())
@@ -105,6 +118,7 @@ async fn run(
                 identifiers,
                 minutes: u32::try_from(call["minutes"].as_u64().unwrap_or(0))?,
                 for_site: kind == "site_link",
+                region,
                 ..Default::default()
             };
             success(client.create_page_link(request).await, |link| {
@@ -112,7 +126,7 @@ async fn run(
             })
         }
         "link_identifiers" => {
-            let request = v1::LinkIdentifiersRequest { identifiers, ..Default::default() };
+            let request = v1::LinkIdentifiersRequest { identifiers, region, ..Default::default() };
             success(client.link_identifiers(request).await, |done| {
                 *warnings = done.warnings;
                 done.changed.into()

@@ -138,11 +138,12 @@ class Changes:
         self._newest_ms = max(self._newest_ms, response.received_at.ToMilliseconds())
         return response
 
-    async def link_identifiers(self, person: Person, request_id: str) -> LinkIdentifiersResponse:
+    async def link_identifiers(self, person: Person, request_id: str, region: str) -> LinkIdentifiersResponse:
         request = LinkIdentifiersRequest(
             request_id=request_id or self.new_request_id(),
             namespace=self._nodes.settings.namespace,
             identifiers=messages(person),
+            region=region,
         )
         return (await self._nodes.call("PreferenceService/LinkIdentifiers", request, LinkIdentifiersResponse))[0]
 

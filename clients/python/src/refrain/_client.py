@@ -12,7 +12,7 @@ from ._decision import Decision, Decisions
 from ._error import Error
 from ._frames import Frame, Scrubbed
 from ._guard import session_check
-from ._identifier import Identifier, Person
+from ._identifier import Person
 from ._links import page_link, unsubscribe_link
 from ._permit import Permit
 from ._reports import Processing, report_processing
@@ -82,9 +82,14 @@ class Client(BaseClient):
         with run_to_completion(self._session.changes.report_signal(person, request_id)) as future:
             return future.result()
 
-    def link_identifiers(self, identifiers: Sequence[Identifier], *, request_id: str = "") -> LinkIdentifiersResponse:
-        """Links 2 to 16 identifiers of one person, so that they share their opt-outs. Raises `Error` on failure."""
-        with run_to_completion(self._session.changes.link_identifiers(identifiers, request_id)) as future:
+    def link_identifiers(
+        self, identifiers: Person, *, request_id: str = "", region: str = ""
+    ) -> LinkIdentifiersResponse:
+        """Links 2 to 16 identifiers of one person, so that they share their opt-outs. Raises `Error` on failure.
+
+        `region`, such as `DE`, is stored for each identifier. With a region, one identifier is enough.
+        """
+        with run_to_completion(self._session.changes.link_identifiers(identifiers, request_id, region)) as future:
             return future.result()
 
     def batch_write(self, items: Iterable[BatchWriteItem]) -> list[Written | Error]:
@@ -109,19 +114,21 @@ class Client(BaseClient):
         """Creates a one-click unsubscribe link (RFC 8058) that never expires. Raises `Error` on failure."""
         return run(unsubscribe_link(self._session.nodes, person, names(purposes)))
 
-    def page_link(self, person: Person, *, minutes: int = 0) -> CreatePageLinkResponse:
+    def page_link(self, person: Person, *, minutes: int = 0, region: str = "") -> CreatePageLinkResponse:
         """Creates a preference center link, whose holder can act as the person. Raises `Error` on failure.
 
-        `minutes` is the link's lifetime, up to 1,440. If it is 0, the lifetime is 30 minutes.
+        `minutes` is the link's lifetime, up to 1,440. If it is 0, the lifetime is 30 minutes. `region` is the person's
+        region, as in a check.
         """
-        return run(page_link(self._session.nodes, person, minutes, for_site=False))
+        return run(page_link(self._session.nodes, person, minutes, region, for_site=False))
 
-    def site_link(self, person: Person, *, minutes: int = 0) -> CreatePageLinkResponse:
+    def site_link(self, person: Person, *, minutes: int = 0, region: str = "") -> CreatePageLinkResponse:
         """Creates a link that identifies a signed-in person to the browser script. Raises `Error` on failure.
 
-        `minutes` is the link's lifetime, up to 1,440. If it is 0, the lifetime is 30 minutes.
+        `minutes` is the link's lifetime, up to 1,440. If it is 0, the lifetime is 30 minutes. `region` is the person's
+        region, as in a check.
         """
-        return run(page_link(self._session.nodes, person, minutes, for_site=True))
+        return run(page_link(self._session.nodes, person, minutes, region, for_site=True))
 
     def report_processing(self, uses: Iterable[Processing]) -> ReportProcessingResponse:
         """Reports up to 1,000 uses of data, and returns their violations. Requires the `service` setting.

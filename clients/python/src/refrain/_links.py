@@ -10,8 +10,14 @@ async def unsubscribe_link(nodes: Nodes, person: Person, purposes: list[str]) ->
     return (await nodes.call("PreferenceService/CreateLink", request, CreateLinkResponse))[0]
 
 
-async def page_link(nodes: Nodes, person: Person, minutes: int, *, for_site: bool) -> CreatePageLinkResponse:
+async def page_link(
+    nodes: Nodes, person: Person, minutes: int, region: str, *, for_site: bool
+) -> CreatePageLinkResponse:
     request = CreatePageLinkRequest(
-        namespace=nodes.settings.namespace, identifiers=messages(person), minutes=minutes, for_site=for_site
+        namespace=nodes.settings.namespace,
+        identifiers=messages(person),
+        minutes=minutes,
+        region=region,
+        for_site=for_site,
     )
     return (await nodes.call("PreferenceService/CreatePageLink", request, CreatePageLinkResponse))[0]

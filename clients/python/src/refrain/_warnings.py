@@ -24,7 +24,9 @@ class WarningLog:
         parts = [item.ok for item in response.results] if isinstance(response, BatchCheckResponse) else [response]
         for part in parts:
             for warning in getattr(part, "warnings", ()):
-                self.once(warning.reason, warning.identifier_type, warning.message)
+                # This is normal for a service that sends the same identifiers in checks and writes.
+                if warning.reason != "GROUP_UNCHANGED":
+                    self.once(warning.reason, warning.identifier_type, warning.message)
 
     def once(self, reason: str, name: str, message: str) -> None:
         """Logs the first message for each reason and type or column name."""

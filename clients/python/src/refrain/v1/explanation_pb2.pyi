@@ -92,7 +92,7 @@ class ExplainResponse(_message.Message):
     def __init__(self, check: _Optional[_Union[_decision_pb2.CheckResponse, _Mapping]] = ..., explanation: _Optional[_Union[Explanation, _Mapping]] = ...) -> None: ...
 
 class Explanation(_message.Message):
-    __slots__ = ("sentences", "rule", "identifier", "statement", "other_denials", "outranked", "remedy", "region", "missing_type")
+    __slots__ = ("sentences", "rule", "identifier", "statement", "other_denials", "outranked", "remedy", "region", "missing_type", "groups")
     SENTENCES_FIELD_NUMBER: _ClassVar[int]
     RULE_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIER_FIELD_NUMBER: _ClassVar[int]
@@ -102,6 +102,7 @@ class Explanation(_message.Message):
     REMEDY_FIELD_NUMBER: _ClassVar[int]
     REGION_FIELD_NUMBER: _ClassVar[int]
     MISSING_TYPE_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
     sentences: _containers.RepeatedScalarFieldContainer[str]
     rule: DecisionRule
     identifier: int
@@ -111,7 +112,8 @@ class Explanation(_message.Message):
     remedy: Remedy
     region: str
     missing_type: str
-    def __init__(self, sentences: _Optional[_Iterable[str]] = ..., rule: _Optional[_Union[DecisionRule, str]] = ..., identifier: _Optional[int] = ..., statement: _Optional[_Union[Statement, _Mapping]] = ..., other_denials: _Optional[_Iterable[_Union[Statement, _Mapping]]] = ..., outranked: _Optional[_Iterable[_Union[Statement, _Mapping]]] = ..., remedy: _Optional[_Union[Remedy, _Mapping]] = ..., region: _Optional[str] = ..., missing_type: _Optional[str] = ...) -> None: ...
+    groups: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, sentences: _Optional[_Iterable[str]] = ..., rule: _Optional[_Union[DecisionRule, str]] = ..., identifier: _Optional[int] = ..., statement: _Optional[_Union[Statement, _Mapping]] = ..., other_denials: _Optional[_Iterable[_Union[Statement, _Mapping]]] = ..., outranked: _Optional[_Iterable[_Union[Statement, _Mapping]]] = ..., remedy: _Optional[_Union[Remedy, _Mapping]] = ..., region: _Optional[str] = ..., missing_type: _Optional[str] = ..., groups: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Statement(_message.Message):
     __slots__ = ("kind", "purpose", "stated_at", "repeated_at", "valid_until", "identifier", "inherited", "linked_type", "namespace", "list", "partial_match", "dated_by_import", "several_accounts", "inferred", "revision", "signal", "channel", "service", "requested_at")

@@ -228,14 +228,16 @@ class SetPreferencesResponse(_message.Message):
     def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., remaining_opt_outs: _Optional[_Iterable[_Union[RemainingOptOut, _Mapping]]] = ..., outranked_purposes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class LinkIdentifiersRequest(_message.Message):
-    __slots__ = ("request_id", "namespace", "identifiers")
+    __slots__ = ("request_id", "namespace", "identifiers", "region")
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    REGION_FIELD_NUMBER: _ClassVar[int]
     request_id: str
     namespace: str
     identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
-    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
+    region: str
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., region: _Optional[str] = ...) -> None: ...
 
 class BatchWriteRequest(_message.Message):
     __slots__ = ("namespace", "items")
@@ -636,20 +638,22 @@ class Preference(_message.Message):
     def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: bool = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., list: _Optional[str] = ..., stated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., inherited: bool = ..., bounce: bool = ...) -> None: ...
 
 class GetPreferencesResponse(_message.Message):
-    __slots__ = ("preferences", "decisions", "revision", "last_revision", "linked", "warnings")
+    __slots__ = ("preferences", "decisions", "revision", "last_revision", "linked", "warnings", "regions")
     PREFERENCES_FIELD_NUMBER: _ClassVar[int]
     DECISIONS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
     LINKED_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    REGIONS_FIELD_NUMBER: _ClassVar[int]
     preferences: _containers.RepeatedCompositeFieldContainer[Preference]
     decisions: _containers.RepeatedCompositeFieldContainer[_types_pb2.PurposeDecision]
     revision: int
     last_revision: int
     linked: _containers.RepeatedCompositeFieldContainer[_types_pb2.LinkedIdentifiers]
     warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
-    def __init__(self, preferences: _Optional[_Iterable[_Union[Preference, _Mapping]]] = ..., decisions: _Optional[_Iterable[_Union[_types_pb2.PurposeDecision, _Mapping]]] = ..., revision: _Optional[int] = ..., last_revision: _Optional[int] = ..., linked: _Optional[_Iterable[_Union[_types_pb2.LinkedIdentifiers, _Mapping]]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
+    regions: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, preferences: _Optional[_Iterable[_Union[Preference, _Mapping]]] = ..., decisions: _Optional[_Iterable[_Union[_types_pb2.PurposeDecision, _Mapping]]] = ..., revision: _Optional[int] = ..., last_revision: _Optional[int] = ..., linked: _Optional[_Iterable[_Union[_types_pb2.LinkedIdentifiers, _Mapping]]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ..., regions: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListEventsRequest(_message.Message):
     __slots__ = ("namespace", "identifiers", "page_size", "before_revision", "min_revision", "schema_version", "service", "linked")
@@ -718,16 +722,18 @@ class CreateLinkResponse(_message.Message):
     def __init__(self, path: _Optional[str] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class CreatePageLinkRequest(_message.Message):
-    __slots__ = ("namespace", "identifiers", "minutes", "for_site")
+    __slots__ = ("namespace", "identifiers", "minutes", "for_site", "region")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
     MINUTES_FIELD_NUMBER: _ClassVar[int]
     FOR_SITE_FIELD_NUMBER: _ClassVar[int]
+    REGION_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
     minutes: int
     for_site: bool
-    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., minutes: _Optional[int] = ..., for_site: bool = ...) -> None: ...
+    region: str
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., minutes: _Optional[int] = ..., for_site: bool = ..., region: _Optional[str] = ...) -> None: ...
 
 class CreatePageLinkResponse(_message.Message):
     __slots__ = ("path", "expires_at", "warnings")
@@ -762,7 +768,7 @@ class ErasePersonRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: bool = ..., related_namespaces: bool = ..., preview: bool = ..., scope: _Optional[str] = ..., several_accounts: bool = ..., whole_person: bool = ...) -> None: ...
 
 class ErasePersonResponse(_message.Message):
-    __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces", "needs_several_accounts", "opted_out_devices", "whole_person")
+    __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces", "needs_several_accounts", "opted_out_devices", "whole_person", "unchanged_groups")
     NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIER_TYPES_FIELD_NUMBER: _ClassVar[int]
     OTHER_IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
@@ -778,6 +784,7 @@ class ErasePersonResponse(_message.Message):
     NEEDS_SEVERAL_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     OPTED_OUT_DEVICES_FIELD_NUMBER: _ClassVar[int]
     WHOLE_PERSON_FIELD_NUMBER: _ClassVar[int]
+    UNCHANGED_GROUPS_FIELD_NUMBER: _ClassVar[int]
     namespaces: _containers.RepeatedScalarFieldContainer[str]
     identifier_types: _containers.RepeatedScalarFieldContainer[str]
     other_identifiers: int
@@ -793,4 +800,5 @@ class ErasePersonResponse(_message.Message):
     needs_several_accounts: bool
     opted_out_devices: int
     whole_person: bool
-    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ..., needs_several_accounts: bool = ..., opted_out_devices: _Optional[int] = ..., whole_person: bool = ...) -> None: ...
+    unchanged_groups: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ..., needs_several_accounts: bool = ..., opted_out_devices: _Optional[int] = ..., whole_person: bool = ..., unchanged_groups: _Optional[_Iterable[str]] = ...) -> None: ...

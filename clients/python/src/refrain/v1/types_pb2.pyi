@@ -429,7 +429,7 @@ class OverrideTerms(_message.Message):
     def __init__(self, services: _Optional[_Iterable[str]] = ..., subject: _Optional[_Union[EventToken, _Mapping]] = ..., reason: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class PurposeRule(_message.Message):
-    __slots__ = ("default_deny", "essential", "removed", "description", "also_denied_by", "denied_in", "allowed_in", "consent_text", "deciding_type")
+    __slots__ = ("default_deny", "essential", "removed", "description", "also_denied_by", "denied_in", "allowed_in", "consent_text", "deciding_type", "follows_parent", "inherited_regions")
     DEFAULT_DENY_FIELD_NUMBER: _ClassVar[int]
     ESSENTIAL_FIELD_NUMBER: _ClassVar[int]
     REMOVED_FIELD_NUMBER: _ClassVar[int]
@@ -439,6 +439,8 @@ class PurposeRule(_message.Message):
     ALLOWED_IN_FIELD_NUMBER: _ClassVar[int]
     CONSENT_TEXT_FIELD_NUMBER: _ClassVar[int]
     DECIDING_TYPE_FIELD_NUMBER: _ClassVar[int]
+    FOLLOWS_PARENT_FIELD_NUMBER: _ClassVar[int]
+    INHERITED_REGIONS_FIELD_NUMBER: _ClassVar[int]
     default_deny: bool
     essential: bool
     removed: bool
@@ -448,7 +450,9 @@ class PurposeRule(_message.Message):
     allowed_in: _containers.RepeatedScalarFieldContainer[str]
     consent_text: str
     deciding_type: str
-    def __init__(self, default_deny: bool = ..., essential: bool = ..., removed: bool = ..., description: _Optional[str] = ..., also_denied_by: _Optional[_Iterable[str]] = ..., denied_in: _Optional[_Iterable[str]] = ..., allowed_in: _Optional[_Iterable[str]] = ..., consent_text: _Optional[str] = ..., deciding_type: _Optional[str] = ...) -> None: ...
+    follows_parent: bool
+    inherited_regions: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, default_deny: bool = ..., essential: bool = ..., removed: bool = ..., description: _Optional[str] = ..., also_denied_by: _Optional[_Iterable[str]] = ..., denied_in: _Optional[_Iterable[str]] = ..., allowed_in: _Optional[_Iterable[str]] = ..., consent_text: _Optional[str] = ..., deciding_type: _Optional[str] = ..., follows_parent: bool = ..., inherited_regions: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Restored(_message.Message):
     __slots__ = ("cluster_id", "former_cluster_id", "until_revision")
@@ -461,18 +465,20 @@ class Restored(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., former_cluster_id: _Optional[str] = ..., until_revision: _Optional[int] = ...) -> None: ...
 
 class PurposeDecision(_message.Message):
-    __slots__ = ("purpose", "decision", "reason", "event_id", "ask_again_at")
+    __slots__ = ("purpose", "decision", "reason", "event_id", "ask_again_at", "depends_on_region")
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
     DECISION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     ASK_AGAIN_AT_FIELD_NUMBER: _ClassVar[int]
+    DEPENDS_ON_REGION_FIELD_NUMBER: _ClassVar[int]
     purpose: str
     decision: Decision
     reason: Reason
     event_id: str
     ask_again_at: _timestamp_pb2.Timestamp
-    def __init__(self, purpose: _Optional[str] = ..., decision: _Optional[_Union[Decision, str]] = ..., reason: _Optional[_Union[Reason, str]] = ..., event_id: _Optional[str] = ..., ask_again_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    depends_on_region: bool
+    def __init__(self, purpose: _Optional[str] = ..., decision: _Optional[_Union[Decision, str]] = ..., reason: _Optional[_Union[Reason, str]] = ..., event_id: _Optional[str] = ..., ask_again_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., depends_on_region: bool = ...) -> None: ...
 
 class LinkedIdentifiers(_message.Message):
     __slots__ = ("tokens",)
