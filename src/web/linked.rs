@@ -25,7 +25,7 @@ pub async fn denials(
     namespace: &str,
     subject: &[Identifier],
 ) -> Result<Denials, Failure> {
-    read(api, call, namespace, subject, find).await
+    read(api, call, namespace, subject, denials_in).await
 }
 
 /// Returns the purposes that a check allows if it has all of the subject's identifiers, with or
@@ -89,7 +89,11 @@ fn others(
     Ok(all)
 }
 
-fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> {
+/// Returns the tokens with which each linked identifier is checked.
+pub fn identifiers(
+    state: &State,
+    query: &DecisionQuery<'_>,
+) -> Result<Vec<Vec<SubjectToken>>, Rejection> {
     let (parent, mut candidates) = (state.read_settings(query.namespace).parent, Vec::new());
     if let Some((index, parent)) = &parent {
         let own = query.tokens.iter().filter_map(|one| one.in_parent(*index));
@@ -98,12 +102,7 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
             candidates.push((one.identifier_type, parent_token.try_into().ok()));
         }
     }
-    let all_linked = others(state, query.namespace, query.tokens)?;
-    let has_address = |purpose: &PurposeName| {
-        let mut all = query.tokens.iter().chain(&all_linked);
-        all.any(|one| state.registry().is_decided_by(purpose, &one.identifier_type))
-    };
-    let evaluate = |linked: SubjectToken| {
+    let extend = |linked: SubjectToken| {
         // If the child has not shared the identifier, try each of the parent's tokens of its type.
         let mut tokens = vec![linked.clone()];
         for (kind, parent_token) in candidates.iter().filter(|_| linked.parent_token.is_none()) {
@@ -111,6 +110,18 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
             extended.parent_token = *parent_token;
             tokens.extend((*kind == linked.identifier_type).then_some(extended));
         }
+        tokens
+    };
+    Ok(others(state, query.namespace, query.tokens)?.into_iter().map(extend).collect())
+}
+
+pub fn denials_in(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> {
+    let all_linked = identifiers(state, query)?;
+    let has_address = |purpose: &PurposeName| {
+        let mut all = query.tokens.iter().chain(all_linked.iter().flatten());
+        all.any(|one| state.registry().is_decided_by(purpose, &one.identifier_type))
+    };
+    let evaluate = |tokens: Vec<SubjectToken>| {
         let denied = |tokens: &[SubjectToken]| {
             let mut all = state.preferences_of(tokens, query)?.decisions;
             all.retain(|(_, one)| one.decision != Decision::Allow && one.refused_part.is_none());
@@ -126,7 +137,7 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
             with_subject.iter().any(|(other, _)| other == name)
                 || is_own && verdict.reason == Reason::OptedOut && !has_address(name)
         });
-        Ok((linked, alone.iter().map(|(name, _)| name.to_string()).collect()))
+        Ok((tokens[0].clone(), alone.iter().map(|(name, _)| name.to_string()).collect()))
     };
     all_linked.iter().cloned().map(evaluate).collect()
 }

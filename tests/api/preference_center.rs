@@ -11,12 +11,16 @@ use refrain::{
         auth::Permission::{Check, OptIn, OptOut},
         storage::{log::MemoryLog, memory::MemoryFiles},
     },
-    proto::v1::{CreatePageLinkRequest, ListEventsRequest, Reason},
+    proto::v1::{CreatePageLinkRequest, LinkIdentifiersRequest, ListEventsRequest, Reason},
 };
 use serde_json::{Value, json};
 use test_support::{
     builders::{self, with_token},
     http::{Response, json as call, send},
+};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+    net::TcpStream,
 };
 
 use super::{
@@ -30,6 +34,19 @@ const BROWSER: [(&str, &str); 3] = [
     ("content-type", "application/x-www-form-urlencoded"),
     ("user-agent", "A browser"),
 ];
+
+/// Returns `on` or `off` for a switch, and `both` if the page has two buttons instead.
+pub fn position(page: &str, purpose: &str) -> &'static str {
+    let has = |start: &str| page.contains(&format!("{start} value=\"{purpose}\""));
+    if has(r#"aria-checked="true" name="off""#) {
+        "on"
+    } else if has(r#"aria-checked="false" name="on""#) {
+        "off"
+    } else {
+        assert!(has(r#"name="on""#) && has(r#"name="off""#), "{purpose}: {page}");
+        "both"
+    }
+}
 
 /// A preference center link and its most recent response.
 struct Page<'a> {
@@ -85,6 +102,24 @@ impl<'a> Page<'a> {
             .contains(&format!("aria-checked=\"true\" name=\"off\" value=\"{purpose}\""))
     }
 
+    /// Returns the first event of a site link's stream.
+    async fn first_event(&self) -> Value {
+        let mut stream = TcpStream::connect(self.node.running.client_address).await.unwrap();
+        let request = format!("GET {}?follow=1 HTTP/1.0\r\nHost: localhost\r\n\r\n", self.path);
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut lines = BufReader::new(stream).lines();
+        loop {
+            let line = lines.next_line().await.unwrap().expect("an event");
+            if let Some(data) = line.strip_prefix("data: ") {
+                return serde_json::from_str(data).unwrap();
+            }
+        }
+    }
+
+    fn position(&self, purpose: &str) -> &'static str {
+        position(&self.response.body, purpose)
+    }
+
     async fn reason(&self, purpose: &str) -> Reason {
         self.node.check(ADA, purpose).await.reason()
     }
@@ -120,9 +155,10 @@ async fn parent_switch_reflects_and_controls_child_purposes() {
     let node = Node::start().await;
     let mut page = Page::open(&node, json!({})).await;
     page.press("off=marketing.sms").await;
-    assert!(page.is_on("marketing") && !page.is_on("marketing.sms"));
+    assert_eq!((page.position("marketing"), page.position("marketing.sms")), ("both", "off"));
+    page.response.assert_contains("Partly on");
     page.press("off=marketing").await;
-    assert!(!page.is_on("marketing") && !page.is_on("marketing.email"));
+    assert_eq!((page.position("marketing"), page.position("marketing.email")), ("off", "off"));
     page.press("on=marketing").await;
     assert_eq!(page.reason("marketing.sms").await, Reason::OptedIn);
     for unseen in ["on=*", "on=service", "on=market"] {
@@ -383,12 +419,88 @@ async fn partially_allowed_purpose_can_be_turned_off() {
     call(&node, "PUT", "/admin/v1/purposes/sale", &definition).await.ok();
     let both = json!({ "identifiers": [email(ADA), { "type": "phone", "value": "+14155550123" }] });
     let mut page = Page::open(&node, both).await;
-    assert!(
-        page.is_on("ai_training") && page.response.body.contains("name=\"off\" value=\"sale\"")
-    );
+    assert_eq!((page.position("ai_training"), page.position("sale")), ("both", "both"));
     page.press("off=sale").await;
     assert!(!page.response.body.contains("where you live"));
     assert_eq!(page.press("on=sale").await, 200);
+}
+
+#[tokio::test]
+async fn page_and_stream_use_the_link_region_and_stored_regions() {
+    let node = Node::start().await;
+    let regions = json!([{ "region": "EU", "deny": true }]);
+    let definition = json!({ "default_deny": false, "essential": false, "regions": regions });
+    call(&node, "PUT", "/admin/v1/purposes/sale", &definition).await.ok();
+    let open = async |region: &str| Page::open(&node, json!({ "region": region })).await;
+    for (region, expected) in [("", "both"), ("US", "on"), ("DE", "off")] {
+        assert_eq!(open(region).await.position("sale"), expected, "{region}");
+        let site = Page::open(&node, json!({ "region": region, "for_site": true })).await;
+        let allowed = site.first_event().await["allowed"].clone();
+        assert_eq!(allowed.as_array().unwrap().contains(&json!("sale")), expected == "on");
+    }
+    assert_eq!(open("US").await.press("on=profiling").await, 200);
+    assert_eq!(open("").await.position("sale"), "both", "an opt-in must not store the region");
+    let link = LinkIdentifiersRequest {
+        identifiers: vec![builders::email(ADA)],
+        region: "US".to_owned(),
+        ..Default::default()
+    };
+    node.preferences().link_identifiers(link).await.unwrap();
+    assert_eq!(open("DE").await.press("on=ai_training").await, 200);
+    assert_eq!(open("").await.position("sale"), "on");
+    assert_eq!(open("DE").await.position("sale"), "off");
+}
+
+#[tokio::test]
+async fn confirmation_offers_only_plain_topics_left_before_the_sign_up() {
+    let node = node_with_pages("hidden.default = ['marketing.email.secret']").await;
+    let topic = |name: &str| format!("marketing.email.{name}");
+    for (name, definition) in [
+        ("news", json!({ "essential": false, "description": "Every Friday." })),
+        ("later", json!({ "essential": false })),
+        ("repeated", json!({ "essential": false })),
+        ("secret", json!({ "essential": false })),
+        ("partners", json!({ "essential": false, "default_deny": true })),
+        ("lottery", json!({ "essential": false, "consent_text": "1" })),
+    ] {
+        call(&node, "PUT", &format!("/admin/v1/purposes/{}", topic(name)), &definition).await.ok();
+        if name != "later" {
+            node.opt_out(ADA, &topic(name)).await;
+        }
+    }
+    let sign_up = json!({
+        "identifiers": [email(ADA)],
+        "preferences": { "marketing.email": "in" },
+        "evidence": { "statement": "a form" },
+        "confirm": true
+    });
+    let created = call(&node, "PATCH", "/v1/default/preferences", &sign_up).await.ok();
+    let path = created["confirmation_path"].as_str().unwrap().to_owned();
+    tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    node.opt_out(ADA, &topic("later")).await;
+    node.opt_out(ADA, &topic("repeated")).await;
+
+    let response = send(&node, "POST", &path, &BROWSER, "Confirm=Yes").await;
+    let mut page = Page { node: &node, path, response };
+    let (offered, others) = page.response.body.split_once("These stay off").unwrap();
+    assert!(offered.contains("Every Friday.") && !page.response.body.contains("Secret"));
+    for title in ["Later", "Repeated", "Partners", "Lottery"] {
+        assert!(others.contains(title) && !offered.contains(title), "{title}");
+    }
+    assert_eq!(page.send("Confirm=Yes&shown=other".into()).await, 200);
+    assert_eq!(page.reason(&topic("news")).await, Reason::OptedOut);
+
+    assert_eq!(page.press("Confirm=Yes").await, 200);
+    assert!(!page.response.body.contains("Every Friday."));
+    assert_eq!(page.reason(&topic("news")).await, Reason::OptedIn);
+    for name in ["later", "repeated", "secret", "partners", "lottery"] {
+        assert_eq!(page.reason(&topic(name)).await, Reason::OptedOut, "{name}");
+    }
+    let revision = revision(&node).await;
+    let read = json!({ "identifiers": [email(ADA)], "revision": revision, "reason": "an audit" });
+    let read = call(&node, "POST", "/v1/default/evidence:read", &read).await.ok();
+    let statement = read["evidence"]["statement"].as_str().unwrap();
+    assert!(statement.ends_with("marketing.email.news (News): Every Friday."), "{statement}");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use test_support::http::{Response, send};
 use super::{
     cli::{command_for, run},
     console::Browser,
+    preference_center::position,
     principals::{grant, with_principals},
     support::Node,
 };
@@ -142,7 +143,7 @@ async fn preference_center_hints_in_every_language() {
     ] {
         assert_eq!(shop.center(EMAIL, language).await.matches(hint).count(), 1);
     }
-    assert!(shop.center(BOTH, "en").await.contains(HINT));
+    assert_eq!(position(&shop.center(BOTH, "en").await, "sale"), "both");
 }
 
 #[tokio::test]
@@ -165,8 +166,7 @@ async fn preference_center_shows_a_resubscription_after_a_change_of_address() {
     }
     shop.cli("purpose put marketing.email --default-in EU=deny").await;
     let page = shop.center(moved, "en").await;
-    assert!(page.contains(r#"aria-checked="false" name="on" value="marketing.email""#), "{page}");
-    assert!(page.contains("Turn it off everywhere"), "{page}");
+    assert_eq!(position(&page, "marketing.email"), "both");
 }
 
 #[tokio::test]
@@ -177,7 +177,25 @@ async fn no_hint_if_the_address_has_the_last_word() {
     assert!(!page.body.contains("Denied for a linked"));
     assert!(!shop.center(EMAIL, "en").await.contains(HINT));
     let of_account = shop.center("--id account:4711", "en").await;
-    assert!(of_account.contains(r#"name="off" value="marketing.email""#), "{of_account}");
+    assert_eq!(position(&of_account, "marketing.email"), "both");
+}
+
+#[tokio::test]
+async fn preference_center_shows_a_veto_as_off() {
+    let (shop, hint) = (Shop::start("default").await, "Your organization");
+    let id = shop
+        .field("namespace configure default --group-types workspace --propose", "change_id")
+        .await;
+    let (status, _, stderr) = shop.run_as("second", &format!("changes approve {id}")).await;
+    assert_eq!(status, 0, "{stderr}");
+    let (group, member) = ("--id workspace:7", &format!("{EMAIL} --id workspace:7"));
+    shop.cli(&format!("opt-out {group} --purpose sale")).await;
+    shop.cli(&format!("opt-in {member} --purpose sale --evidence form")).await;
+    shop.cli(&format!("opt-out {member} --purpose sharing")).await;
+    let page = shop.center(member, "en").await;
+    assert_eq!((position(&page, "sale"), position(&page, "sharing")), ("off", "off"));
+    assert_eq!(page.matches(hint).count(), 1);
+    assert!(!shop.center(group, "en").await.contains(hint));
 }
 
 #[tokio::test]

@@ -66,6 +66,22 @@ async fn proxy_denies(node: &Node, cookie: &str, purpose: &str, signed_in: bool)
 }
 
 #[tokio::test]
+async fn defaults_let_a_consent_of_any_date_cover_plain_topics() {
+    let names = ["marketing.email.news", "marketing.email.partners", "marketing.post"];
+    let node = start(&format!("published.default = {names:?}")).await;
+    for name in names {
+        let default_deny = name.ends_with("partners").then_some(true);
+        let definition = json!({ "essential": false, "default_deny": default_deny });
+        call(&node, "PUT", &format!("/admin/v1/purposes/{name}"), &definition).await.ok();
+    }
+    let defaults = send(&node, "GET", "/u/defaults/default", &[], "").await.document();
+    let [news, partners, post] = names.map(|name| &defaults["purposes"][name]);
+    assert_eq!(news["covered_since"]["marketing.email"], 0);
+    assert_eq!(partners["covered_since"]["marketing.email"], partners["since"]);
+    assert_eq!(post["covered_since"]["marketing"], post["since"]);
+}
+
+#[tokio::test]
 async fn defaults_disclose_only_published_purposes() {
     for (pages, namespace, expected) in [
         ("", "default", None),

@@ -12,14 +12,16 @@ use refrain_api::{
 };
 use refrain_auth::Caller;
 use refrain_authority::SubmitOutcome;
-use refrain_domain::{CommandOutcome, Signal, SubjectToken};
+use refrain_base::limits;
+use refrain_domain::{CommandOutcome, Signal};
 use refrain_proto::v1::{Evidence, SetOptInRequest};
 use tokio::time::Instant;
 
 use super::{
-    context::PageContext, holder::LinkHolder, mailer, one_click, receipts, site, switches::Switches,
+    context::PageContext, decisions, holder::LinkHolder, mailer, one_click, receipts, site,
+    switches::Switches,
 };
-use crate::linked::{allowed_together, denials, opt_in_skips_children};
+use crate::linked::opt_in_skips_children;
 
 pub async fn visit(
     ctx: &mut PageContext,
@@ -74,22 +76,11 @@ impl LinkHolder {
         // opt-out.
         let request_id =
             web.linearizable_request_id("", Instant::now(), ctx.deadline.step()).await?;
-        // A person can have several identifiers, and a service might use only one of them in a
-        // check. Read the preferences for each identifier separately, so that the page shows every
-        // purpose that is allowed for at least one identifier.
-        let mut per_identifier = Vec::new();
-        for tokens in SubjectToken::identifiers(&self.tokens).collect::<Vec<_>>() {
-            per_identifier.push(self.preferences(web, tokens).await?);
-        }
-        let per_identifier: Option<Vec<_>> = per_identifier.into_iter().collect();
-        let (call, subject) = (&self.call, &self.link.subject);
-        let linked = denials(web, call, &subject.namespace, &subject.identifiers).await?;
-        let together =
-            allowed_together(web, call, &subject.namespace, &subject.identifiers).await?;
         let is_parent = opt_in_skips_children(web, &self.namespace);
-        Ok(per_identifier.map(|all| {
-            Switches::new(ctx, &self.tokens, &all, &linked, &together, is_parent, request_id)
-        }))
+        let read = self.read(web, self.link.region, limits::MAX_LINKED_TOKENS, |state, query| {
+            decisions::read(state, query, is_parent)
+        });
+        Ok(read.await?.map(|decisions| Switches::new(ctx, &decisions, request_id)))
     }
 
     async fn show(&self, ctx: &PageContext) -> Result<Response, Failure> {

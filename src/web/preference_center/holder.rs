@@ -1,17 +1,10 @@
 //! Read access to a person's preferences through a short-lived link.
 
-use refrain_api::{
-    Call,
-    convert::{self, responses},
-    signed::link::PageLink,
-    status::Failure,
-};
+use refrain_api::{Call, convert, signed::link::PageLink, status::Failure};
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::{
-    DecisionQuery, Namespace, Preferences, PurposeName, Region, Rejection, ServiceName, State,
-    SubjectToken,
+    DecisionQuery, Namespace, PurposeName, Region, Rejection, ServiceName, State, SubjectToken,
 };
-use refrain_proto::v1::GetPreferencesResponse;
 
 use crate::WebState;
 
@@ -29,25 +22,15 @@ impl LinkHolder {
         convert::writable_tokens(self.tokens.clone())
     }
 
-    /// Returns the preferences for `tokens`, or `None` if the link has expired.
-    pub async fn preferences(
-        &self,
-        web: &WebState,
-        tokens: &[SubjectToken],
-    ) -> Result<Option<GetPreferencesResponse>, Failure> {
-        let read = self.read(web, tokens, None, |_, preferences| Ok(preferences));
-        Ok(read.await?.map(responses::preferences))
-    }
-
-    /// Passes the preferences for `tokens` and the state that they come from to `map`. Returns
-    /// `None` if the link has expired. The expiry is checked against the state machine's evaluation
-    /// time, which also determines when consent expires.
+    /// Passes the state and a query for the link's subject to `map`, which evaluates up to
+    /// `max_tokens` tokens. Returns `None` if the link has expired. The expiry is checked against
+    /// the state machine's evaluation time, which also determines when consent expires.
     pub async fn read<T>(
         &self,
         web: &WebState,
-        tokens: &[SubjectToken],
         region: Option<Region>,
-        map: impl Fn(&State, Preferences) -> Result<T, Rejection> + Sync,
+        max_tokens: usize,
+        map: impl Fn(&State, &DecisionQuery<'_>) -> Result<T, Rejection> + Sync,
     ) -> Result<Option<T>, Failure> {
         let namespace = &self.namespace;
         let need = Requirement::over(Permission::Check, Some(namespace));
@@ -55,11 +38,11 @@ impl LinkHolder {
             &self.call,
             self.call.deadline().long_call_step(),
             need,
-            tokens.len(),
+            max_tokens,
             |state, at| {
                 let query = DecisionQuery {
                     namespace,
-                    tokens,
+                    tokens: &self.tokens,
                     purpose: &PurposeName::root(),
                     service: &ServiceName::none(),
                     // The page is built from the live registry, so use the current schema version.
@@ -69,7 +52,7 @@ impl LinkHolder {
                     region,
                 };
                 let is_valid = state.evaluation_time(at) < self.link.expires_at;
-                is_valid.then(|| map(state, state.preferences_of(tokens, &query)?)).transpose()
+                is_valid.then(|| map(state, &query)).transpose()
             },
         );
         result.await

@@ -9,6 +9,7 @@
 mod choices;
 mod confirmation;
 mod context;
+mod decisions;
 mod form;
 mod holder;
 mod layout;
@@ -19,6 +20,7 @@ mod preview;
 mod receipts;
 mod site;
 mod switches;
+mod topics;
 
 use std::{collections::HashMap, sync::Arc};
 

@@ -1,16 +1,16 @@
 //! Renders a person's preferences as toggle switches, and builds the consent that is recorded when
 //! a switch is turned on.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use maud::{Markup, html};
 use refrain_base::{limits, purpose_tree};
-use refrain_domain::{Purpose, PurposeName, RequestId, SubjectToken};
-use refrain_proto::v1::{Decision, GetPreferencesResponse, Reason};
+use refrain_domain::{Purpose, RequestId};
 use sha2::{Digest as _, Sha256};
 
-use super::{context::PageContext, outline};
-use crate::linked::Denials;
+use super::{
+    context::PageContext,
+    decisions::{Decisions, Position, Status},
+    outline,
+};
 
 pub struct Switches {
     /// In display order, in which child purposes follow their parent.
@@ -24,7 +24,6 @@ pub struct Switches {
     request_id: Option<RequestId>,
 }
 
-#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 struct Switch {
     name: String,
     title: String,
@@ -34,14 +33,7 @@ struct Switch {
     /// Whether an opt-in would also apply to a hidden descendant. If so, the purpose is only a
     /// heading for its shown descendants. Without any, it has a switch that only turns off.
     covers_hidden: bool,
-    allowed: bool,
-    /// Whether this purpose is denied by default but has region-specific defaults. If so, a check
-    /// that specifies the person's region might return ALLOW.
-    by_region: bool,
-    /// Whether the switch is on, although a check of one of the link's identifiers alone denies.
-    lacks_consent: bool,
-    /// The names of the texts that qualify "On" if another identifier or a brand may deny.
-    hints: [Option<&'static str>; 2],
+    status: Status,
 }
 
 /// The opt-in that is recorded when a switch is turned on.
@@ -52,112 +44,28 @@ pub struct Consent {
     pub statement: String,
 }
 
-/// Returns whether a denial comes from the purpose's default, which can differ by region.
-fn is_denied_by_default(reason: Reason) -> bool {
-    match reason {
-        Reason::DefaultDeny => true,
-        Reason::Unspecified
-        | Reason::OptedOut
-        | Reason::OptedIn
-        | Reason::DefaultAllow
-        | Reason::Essential
-        | Reason::Overridden
-        | Reason::Unconfirmed
-        | Reason::Bounced
-        | Reason::ConsentEnded => false,
-    }
-}
-
-/// Returns whether an ALLOW comes from an opt-in, which may not apply in child namespaces.
-fn is_own_consent(reason: Reason) -> bool {
-    match reason {
-        Reason::OptedIn => true,
-        Reason::Unspecified
-        | Reason::OptedOut
-        | Reason::DefaultDeny
-        | Reason::DefaultAllow
-        | Reason::Essential
-        | Reason::Overridden
-        | Reason::Unconfirmed
-        | Reason::Bounced
-        | Reason::ConsentEnded => false,
-    }
-}
-
 impl Switches {
-    /// Builds the switches from `preferences`, which has one response for each of the person's
-    /// identifiers.
-    pub fn new(
-        ctx: &PageContext,
-        subject: &[SubjectToken],
-        preferences: &[GetPreferencesResponse],
-        linked: &Denials,
-        allowed_together: &BTreeSet<PurposeName>,
-        is_parent: bool,
-        request_id: RequestId,
-    ) -> Self {
-        let mut decisions = BTreeMap::<&str, Vec<_>>::new();
-        for decision in preferences.iter().flat_map(|response| &response.decisions) {
-            decisions.entry(&decision.purpose).or_default().push(decision);
-        }
-        let registry = ctx.web.authority().registry();
-        let mut switches = Self::build(ctx, |purpose| {
-            let decisions = decisions.get(purpose.name.as_str())?;
-            let decides =
-                |one: &SubjectToken| registry.is_decided_by(&purpose.name, &one.identifier_type);
-            // The page of an account must not say "Off" while messages reach its address.
-            let reaches_address = linked.iter().any(|(one, denied)| {
-                decides(one) && denied.iter().all(|name| name != purpose.name.as_str())
-            });
-            // The page of an address must not say "On" because another identifier is allowed.
-            let names_address = subject.iter().any(decides);
-            let mut own = SubjectToken::identifiers(subject).zip(decisions);
-            let is_allowed = own.any(|(tokens, decision)| {
-                decision.decision() == Decision::Allow
-                    && (!names_address || tokens.iter().any(decides))
-            });
-            Some((
-                is_allowed
-                    || reaches_address && !names_address
-                    || allowed_together.contains(&purpose.name),
-                // Beside an identifier that is allowed, only a default may deny a new address.
-                decisions.iter().any(|decision| {
-                    is_denied_by_default(decision.reason())
-                        || decision.decision() == Decision::Allow
-                }),
-            ))
-        });
-        for switch in switches.items.iter_mut().filter(|switch| switch.allowed) {
-            let mut own = decisions.get(switch.name.as_str()).into_iter().flatten();
-            let skips_brands = is_parent && own.clone().any(|own| is_own_consent(own.reason()));
-            switch.lacks_consent = own.any(|own| own.decision() != Decision::Allow);
-            let is_denied = switch.lacks_consent
-                || linked.iter().any(|(_, names)| names.contains(&switch.name));
-            let in_brands = skips_brands.then_some("off_in_brands");
-            switch.hints = [is_denied.then_some("partly_on"), in_brands];
-        }
-        let revisions = preferences.iter().map(|response| response.last_revision);
+    pub fn new(ctx: &PageContext, decisions: &Decisions, request_id: RequestId) -> Self {
         Self {
-            last_revision: revisions.max().unwrap_or_default(),
+            last_revision: decisions.last_revision,
             request_id: Some(request_id),
-            ..switches
+            ..Self::build(ctx, |purpose| decisions.purposes.get(&purpose.name).cloned())
         }
     }
 
     /// Builds the switches of a person without preferences.
     pub fn defaults(ctx: &PageContext) -> Self {
-        Self::build(ctx, |purpose| Some((!purpose.default_deny, purpose.default_deny)))
+        Self::build(ctx, |purpose| Some(Status::by_default(purpose)))
     }
 
-    /// `decide` returns whether a purpose is allowed, and whether its default denies it.
-    fn build(ctx: &PageContext, decide: impl Fn(&Purpose) -> Option<(bool, bool)>) -> Self {
+    fn build(ctx: &PageContext, decide: impl Fn(&Purpose) -> Option<Status>) -> Self {
         let registry = ctx.web.authority().registry();
         let listed = ctx.pages().shown(&ctx.namespace);
         let hidden = ctx.pages().hidden(&ctx.namespace);
         let (mut items, mut essential) = (Vec::new(), Vec::new());
         for entry in outline::entries(&registry, listed.as_deref(), &hidden) {
             let (purpose, name) = (entry.purpose, entry.purpose.name.as_str());
-            let Some((allowed, denied_by_default)) = decide(purpose) else {
+            let Some(status) = decide(purpose) else {
                 continue;
             };
             let description = ctx.describe_purpose(name, &purpose.description);
@@ -172,20 +80,16 @@ impl Switches {
                     consent_text: purpose.consent_text.clone(),
                     depth: entry.depth,
                     covers_hidden: entry.covers_hidden,
-                    allowed,
-                    by_region: denied_by_default && !purpose.regions.is_empty(),
-                    lacks_consent: false,
-                    hints: [None; 2],
+                    status,
                 });
             }
         }
+        let is_off = |purpose| decide(purpose).is_some_and(|one| one.position == Position::Off);
         Self {
             items,
             essential,
             is_all_off: (listed.is_some() || !hidden.is_empty())
-                && registry
-                    .purposes()
-                    .all(|purpose| purpose.essential || decide(purpose) == Some((false, false))),
+                && registry.purposes().all(|purpose| purpose.essential || is_off(purpose)),
             last_revision: 0,
             request_id: None,
         }
@@ -199,7 +103,8 @@ impl Switches {
 
     /// Returns whether a purpose has a switch, and it and those of its descendants are on.
     pub fn is_on(&self, name: &str) -> bool {
-        let is_on = |switch: &Switch| switch.allowed && !switch.covers_hidden;
+        let is_on =
+            |switch: &Switch| switch.status.position == Position::On && !switch.covers_hidden;
         self.group(name).next().is_some() && self.group(name).all(is_on)
     }
 
@@ -306,11 +211,11 @@ fn list_items(ctx: &PageContext, mut items: &[Switch], pressed: &str, notice: &M
                 @if switch.covers_hidden && !descendants.is_empty() {
                     h2 { (switch.title) }
                 } @else {
-                    // Show a switch as off only if the purpose and all its descendants are denied.
-                    @let on = switch.allowed || descendants.iter().any(|member| member.allowed);
-                    (toggle(ctx, switch, on, pressed))
+                    (control(ctx, switch, descendants, pressed))
                     // An opt-in to a parent would also turn on the descendants that are off.
-                    @if switch.lacks_consent && descendants.is_empty() { (complete(ctx, switch)) }
+                    @if switch.status.lacks_consent && descendants.is_empty() {
+                        (on_button(ctx, switch, "partly_on_button"))
+                    }
                 }
                 @if switch.name == pressed { (notice) }
                 @if !descendants.is_empty() {
@@ -321,40 +226,58 @@ fn list_items(ctx: &PageContext, mut items: &[Switch], pressed: &str, notice: &M
     }
 }
 
-fn toggle(ctx: &PageContext, switch: &Switch, on: bool, pressed: &str) -> Markup {
-    html! {
-        button type="submit" role="switch" aria-checked=(on)
-            name=(if on { "off" } else { "on" }) value=(switch.name)
-            disabled[(ctx.for_site || switch.covers_hidden) && !on]
-            autofocus[switch.name == pressed && !ctx.for_site] {
-            span {
-                strong { (switch.title) }
-                @if switch.description != switch.name { " " span { (switch.description) } }
-            }
-            small aria-hidden="true" { (ctx.text(if on { "on" } else { "off" })) }
+/// Renders a switch, or two buttons if the purpose is neither on nor off.
+fn control(ctx: &PageContext, switch: &Switch, descendants: &[Switch], pressed: &str) -> Markup {
+    let is_allowed = |one: &Switch| matches!(one.status.position, Position::On | Position::Partly);
+    let position = match switch.status.position {
+        Position::Off | Position::ByRegion if descendants.iter().any(is_allowed) => {
+            Position::Partly
         }
-        @for hint in switch.hints.into_iter().flatten() {
+        position => position,
+    };
+    let on = position == Position::On;
+    let has_focus = switch.name == pressed && !ctx.for_site;
+    let label = html! {
+        span {
+            strong { (switch.title) }
+            @if switch.description != switch.name { " " span { (switch.description) } }
+        }
+    };
+    let off_button = html! {
+        button.quiet type="submit" name="off" value=(switch.name) { (ctx.text("by_region_button")) }
+    };
+    html! {
+        @if on || position == Position::Off {
+            button.row type="submit" role="switch" aria-checked=(on)
+                name=(if on { "off" } else { "on" }) value=(switch.name)
+                disabled[(ctx.for_site || switch.covers_hidden) && !on] autofocus[has_focus] {
+                (label)
+                small aria-hidden="true" { (ctx.text(if on { "on" } else { "off" })) }
+            }
+            // The person's own choice applies again when the veto ends, so they can still opt out.
+            @if switch.status.is_vetoed { p.said { (ctx.text("by_group")) (off_button) } }
+        } @else {
+            div role="group" aria-label=(switch.title) tabindex="-1" autofocus[has_focus] {
+                div.row {
+                    (label)
+                    @if position == Position::Partly { small { (ctx.text("partly")) } }
+                }
+                @if position == Position::ByRegion { p.said { (ctx.text("by_region")) } }
+                div.both { (on_button(ctx, switch, "on_button")) (off_button) }
+            }
+        }
+        @for hint in switch.status.hints.into_iter().flatten() {
             p.said { (ctx.text(hint)) }
             @if hint == "partly_on" { (ctx.contact_link()) }
-        }
-        @if switch.by_region && !on {
-            p.said {
-                (ctx.text("by_region"))
-                button.quiet type="submit" name="off" value=(switch.name) {
-                    (ctx.text("by_region_button"))
-                }
-            }
         }
     }
 }
 
-/// Renders the button that turns a purpose on for all of the link's identifiers.
-fn complete(ctx: &PageContext, switch: &Switch) -> Markup {
+/// Renders a button that turns a purpose on for all of the link's identifiers, if the page may.
+fn on_button(ctx: &PageContext, switch: &Switch, text: &str) -> Markup {
     html! {
         @if !ctx.for_site && !switch.covers_hidden {
-            button.quiet type="submit" name="on" value=(switch.name) {
-                (ctx.text("partly_on_button"))
-            }
+            button.quiet type="submit" name="on" value=(switch.name) { (ctx.text(text)) }
         }
     }
 }

@@ -135,7 +135,7 @@ impl Api {
     }
 
     /// Records a confirmed opt-in. `browser` contains the IP address and user agent of the
-    /// confirming request.
+    /// confirming request, and any further text that the person agreed to.
     pub async fn confirm(
         &self,
         opt_in: SetPreference,
@@ -151,7 +151,8 @@ impl Api {
         let evidence = Evidence {
             statement: format!(
                 "The person confirmed their consent through the confirmation link. For the original \
-                 request, see the evidence of {original}."
+                 request, see the evidence of {original}.{}",
+                browser.statement
             ),
             ..browser
         };

@@ -13,9 +13,9 @@ import { settings } from "./settings.js";
  * @typedef {object} Rule
  * @property {boolean} [allow]
  * @property {boolean} [essential]
- * @property {number} since
+ * @property {Record<string, number>} [covered_since] By ancestor, the first revision at which an
+ *   opt-in to that ancestor covers the purpose.
  * @property {number} text_since
- * @property {boolean} has_text
  * @property {string[]} denied_by
  */
 
@@ -139,9 +139,6 @@ export const allowsAnonymous = (entries, purpose, rule, byDefault) => {
   return (
     rule.allow ||
     consent.purpose === purpose ||
-    ((consent.revision ?? 0) >= rule.since &&
-      between(purpose, consent.purpose).every(
-        ([name, step]) => name === consent.purpose || !step.has_text,
-      ))
+    (consent.revision ?? 0) >= (rule.covered_since?.[consent.purpose] ?? Infinity)
   );
 };

@@ -27,7 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub fn follow(ctx: &PageContext, holder: LinkHolder) -> Response {
     let web = ctx.web.clone();
     let permit = Arc::clone(&web.shared.public.followers).try_acquire_owned();
-    let mut follower = Follower { region: region(ctx), holder, sent_rules: None };
+    let region = holder.link.region.or_else(|| region(ctx));
+    let mut follower = Follower { region, holder, sent_rules: None };
     let events = async_stream::stream! {
         loop {
             let last_change = |holder: &LinkHolder| {
@@ -69,9 +70,9 @@ impl Follower {
     /// Returns the next event's data, and whether the read succeeded.
     async fn read(&mut self, web: &WebState) -> (Value, bool) {
         let holder = &self.holder;
-        let read = holder.read(web, &holder.tokens, self.region, |state, preferences| {
+        let read = holder.read(web, self.region, holder.tokens.len(), |state, query| {
             let gpc = state.namespace_signal_purposes(&holder.namespace)?;
-            Ok((preferences, (state.shared_registry(), gpc)))
+            Ok((state.preferences_of(query.tokens, query)?, (state.shared_registry(), gpc)))
         });
         let (preferences, (registry, gpc)) = match read.await {
             Ok(Some(read)) => read,
