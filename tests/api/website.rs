@@ -79,6 +79,7 @@ async fn defaults_let_a_consent_of_any_date_cover_plain_topics() {
     assert_eq!(news["covered_since"]["marketing.email"], 0);
     assert_eq!(partners["covered_since"]["marketing.email"], partners["since"]);
     assert_eq!(post["covered_since"]["marketing"], post["since"]);
+    assert_eq!(post["covered_since"]["*"], post["since"]);
 }
 
 #[tokio::test]

@@ -57,6 +57,7 @@ impl Rules<'_> {
             let denied_by = denied_by.filter(|other| relevant.contains_key(other));
             let covering = path(name)
                 .skip(1)
+                .chain(["*"])
                 .filter_map(|ancestor| Some((ancestor, covered_since(&relevant, name, ancestor)?)));
             let mut rule = json!({
                 "essential": purpose.essential,
@@ -97,7 +98,7 @@ fn covered_since(all: &BTreeMap<&str, &Purpose>, name: &str, ancestor: &str) -> 
         return Some(0);
     }
     let purpose = all.get(name).filter(|purpose| purpose.consent_text.is_empty())?;
-    let parent = covered_since(all, path(name).nth(1)?, ancestor)?;
+    let parent = covered_since(all, path(name).nth(1).unwrap_or("*"), ancestor)?;
     let deciding_type = path(name).skip(1).find_map(|step| all.get(step)?.deciding_type.as_ref());
     let is_topic = deciding_type.is_some_and(|kind| *kind != IdentifierType::NONE);
     Some(match (purpose.only_follows(), is_topic) {
