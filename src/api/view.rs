@@ -98,6 +98,17 @@ impl View {
         let namespace = event.namespace.clone();
         let namespace = namespace.as_ref();
         let sees = |purpose: &PurposeName| self.sees_purpose(namespace, purpose, registry);
+        if event.region.is_some() && !event.affected_purposes().any(sees) {
+            // The caller may see the effect of the region, but not the choice that has stored it.
+            let Event { id, revision, principal, received_at, .. } = event;
+            let kind = EventKind::Region;
+            event = Event {
+                namespace: event.namespace,
+                tokens: event.tokens,
+                decisions: event.decisions,
+                ..Event::cluster_wide(id, revision, principal, received_at, kind, Detail::None)
+            };
+        }
         let purposes = event.purposes.len();
         event.purposes.retain(|purpose| sees(purpose));
         event.decisions.retain(|(purpose, _)| {

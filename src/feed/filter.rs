@@ -40,7 +40,18 @@ impl Filter {
         let mut subjects = event.subjects().map(|subject| subject.token).peekable();
         self.namespace(event.namespace.as_ref())
             && (subjects.peek().is_none() || self.token(subjects))
-            && (self.purpose(event.affected_purposes()) || self.related(event, registry))
+            && (self.purpose(event.affected_purposes())
+                || self.related(event, registry)
+                || self.regional(event, registry))
+    }
+
+    /// Returns `true` if `event` stores a region on which a filtered purpose's default depends.
+    fn regional(&self, event: &Event, registry: &Registry) -> bool {
+        event.region.is_some()
+            && event.decisions.iter().any(|(name, _)| {
+                self.purposes.iter().any(|wanted| name.is_within(wanted))
+                    && registry.get(name).is_some_and(|purpose| !purpose.regions.is_empty())
+            })
     }
 
     /// Returns `true` if `event` can change a filtered purpose's decisions through

@@ -250,9 +250,12 @@ fn millis(duration: Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-/// Returns the warnings that raise an alert. A possible synonym is only a guess.
+/// Returns the warnings that raise an alert. A possible synonym is only a guess, and an unchanged
+/// group is no mistake.
 pub fn mistakes(warnings: &[IdentifierWarning]) -> impl Iterator<Item = &IdentifierWarning> {
-    warnings.iter().filter(|warning| warning.reason != "POSSIBLE_SYNONYM")
+    warnings
+        .iter()
+        .filter(|warning| !matches!(&*warning.reason, "POSSIBLE_SYNONYM" | "GROUP_UNCHANGED"))
 }
 
 #[cfg(test)]

@@ -9,6 +9,10 @@ use refrain_proto::v1::Reason;
 
 use crate::limits::MAX_IDENTIFIER_BYTES;
 
+/// The prefix of the type of a group that appears beside a person. Its entry is allowed unless the
+/// group vetoes, whereas the entry of a group alone also depends on the default.
+pub(crate) const VETO_PREFIX: &str = "group:";
+
 /// A stream of batches. An error ends the stream.
 pub type Batches<T> = LocalBoxStream<'static, Result<Vec<T>>>;
 
@@ -25,6 +29,12 @@ impl Key {
     pub(crate) fn is_storable(&self) -> bool {
         (1..=MAX_IDENTIFIER_BYTES).contains(&self.value.len()) && !self.value.contains('\0')
     }
+}
+
+/// Returns whether a type is neither built in nor a hash.
+pub(crate) fn is_custom(kind: &str) -> bool {
+    !matches!(kind, "email" | "phone" | "account" | "device" | "ctv")
+        && refrain_domain::hashed_type(kind).is_none()
 }
 
 /// Removes the all-zero ID from a row that has a real identifier. The cluster cannot do that,

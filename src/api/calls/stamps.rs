@@ -3,8 +3,8 @@
 use refrain_auth::Permission;
 use refrain_authority::{Signer, StampKeys};
 use refrain_domain::{
-    Decision, IdentifierType, Millis, NodeId, PurposeName, ServiceName, StampKey, State,
-    SubjectToken, TokenRole, Verdict, check_tokens,
+    Decision, IdentifierType, Millis, Namespace, NodeId, PurposeName, ServiceName, StampKey, State,
+    SubjectToken, TokenRole, TypeRules, Verdict, check_tokens,
 };
 use refrain_proto::v1::{self, ListStampKeysResponse, VerifyStampRequest, VerifyStampResponse};
 use refrain_stamp::{Claims, KeySet, PublicKey, StampError, Stamped};
@@ -16,6 +16,9 @@ use crate::{
     middleware::deadline::Deadline,
     status::{Failure, Input},
 };
+
+/// The type of a stamp's tokens, because stamps do not record identifier types.
+const STAMPED: &str = "stamped";
 
 impl Api {
     /// Returns the public keys that verify stamps. Requires no authentication.
@@ -47,7 +50,7 @@ impl Api {
         call.caller.authorize_namespace(&[Permission::Check], &namespace)?;
         let identifiers = convert::RawIdentifiers(request.identifiers);
         let claimed = Claims::unverified(&request.stamp)?;
-        let tokens = &tokens(&claimed)?;
+        let tokens = &tokens(&claimed, &self.local_types(&namespace))?;
         let params = &CheckParams {
             namespace,
             purpose,
@@ -103,6 +106,10 @@ impl Api {
         })
     }
 
+    fn local_types(&self, namespace: &Namespace) -> TypeRules {
+        self.authority().with_local_state(|state| state.read_settings(namespace).types)
+    }
+
     /// Signs a decision and returns it as a stamp. Returns an empty string if an override caused
     /// the ALLOW, because such a decision must not be reused.
     pub fn stamp(
@@ -117,6 +124,7 @@ impl Api {
         }
         let tokens: Vec<String> = check.tokens.iter().map(SubjectToken::format).collect();
         let issued_at = seconds(verdict.evaluated_at);
+        let types = self.local_types(&check.params.namespace);
         let claims = Claims {
             cluster_id: hex::encode(signer.cluster_id),
             subject: tokens.first().cloned().unwrap_or_default(),
@@ -139,7 +147,7 @@ impl Api {
             expires_at: issued_at
                 .saturating_add(self.parts().stamp_ttl.as_secs())
                 .min(verdict.holds_until.map_or(u64::MAX, seconds)),
-            decision_id: with_roles(decision_id, check.tokens),
+            decision_id: with_roles(decision_id, check.tokens, &types),
         };
         // Signing should never fail, because no decision exceeds the size limit of a stamp. If
         // signing does fail, return an empty stamp, which consumers treat as a denial.
@@ -184,19 +192,20 @@ fn seconds(at: Millis) -> u64 {
 /// Returns the decision ID to embed in a stamp.
 ///
 /// `decision_id` may have a suffix that consists of a dot and one authentication tag per
-/// identifier. This function removes that suffix. If any token has a role other than `Primary`, it
+/// identifier. This function removes that suffix. If any token is a group's or is not `Primary`, it
 /// then appends a dot and one letter per token to record the roles.
-fn with_roles(decision_id: &str, tokens: &[SubjectToken]) -> String {
+fn with_roles(decision_id: &str, tokens: &[SubjectToken], types: &TypeRules) -> String {
     let (decision_id, _) = decision_id.split_once('.').unwrap_or((decision_id, ""));
-    if tokens.iter().all(|subject| subject.role == TokenRole::Primary) {
-        return decision_id.to_owned();
-    }
     let letters = tokens.iter().map(|subject| match subject.role {
+        TokenRole::Primary if types.is_group(subject.identifier_type.as_str()) => 'g',
         TokenRole::Primary => 'n',
         TokenRole::Alternate => 'a',
         TokenRole::Ambiguous => 'e',
         TokenRole::Alias => 'o',
     });
+    if letters.clone().all(|letter| letter == 'n') {
+        return decision_id.to_owned();
+    }
     format!("{decision_id}.{}", letters.collect::<String>())
 }
 
@@ -209,6 +218,7 @@ fn with_types(
 ) -> Option<Vec<SubjectToken>> {
     let type_of = |one: &SubjectToken| match named.iter().find(|named| named.token == one.token) {
         Some(named) => Some(named.identifier_type.clone()),
+        None if one.identifier_type.as_str() != STAMPED => Some(one.identifier_type.clone()),
         None => one.parts().find_map(|token| state.linked_type(token)),
     };
     let mut typed = Vec::with_capacity(stamped.len());
@@ -222,20 +232,23 @@ fn with_types(
     Some(typed)
 }
 
-fn tokens(claims: &Claims) -> Result<Vec<SubjectToken>, Failure> {
-    // Stamps do not record identifier types. Without them, no address has the last word.
-    let stamped = IdentifierType::parse("stamped")?;
+fn tokens(claims: &Claims, types: &TypeRules) -> Result<Vec<SubjectToken>, Failure> {
+    // Without types, no address has the last word. All group types decide alike.
+    let stamped = IdentifierType::parse(STAMPED)?;
+    let group = types.groups().find(|name| types.is_group(name.as_str())).unwrap_or(&stamped);
     let (_, letters) = claims.decision_id.split_once('.').unwrap_or_default();
     let mut letters = letters.bytes();
     let mut tokens = Vec::with_capacity(claims.tokens.len());
     for text in &claims.tokens {
-        let role = match letters.next() {
+        let letter = letters.next();
+        let kind = if letter == Some(b'g') { group } else { &stamped };
+        let role = match letter {
             Some(b'a') => TokenRole::Alternate,
             Some(b'e') => TokenRole::Ambiguous,
             Some(b'o') => TokenRole::Alias,
             _ => TokenRole::Primary,
         };
-        let token = SubjectToken::parse(&stamped, text)?.swap_remove(0);
+        let token = SubjectToken::parse(kind, text)?.swap_remove(0);
         tokens.push(SubjectToken { role, ..token });
     }
     // This check fails only for a stamp that no node issued.

@@ -82,6 +82,10 @@ impl Api {
                 review.strictly_from(results.len(), identifier, Access::Read)?;
             }
             let mut result = decide(&plan, &tokens, request.explain);
+            if request.explain && converter.settings.types.is_group(&identifier[0].r#type) {
+                // Connectors recognize a group by this.
+                result.person.clear();
+            }
             if let Ok(tokens) = &tokens
                 && result.origin.as_ref().is_some_and(|origin| !origin.direct)
                 && state.feature_level() < BOUNCED_LEVEL

@@ -20,7 +20,9 @@ use anyhow::{Result, ensure};
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use refrain_base::limits::MAX_BATCH_ITEMS;
 use refrain_client::{Client, identifier};
-use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest, CheckAudienceResponse, Decision};
+use refrain_proto::v1::{
+    AudienceDecision, CheckAudienceRequest, CheckAudienceResponse, Decision, Reason,
+};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::{
@@ -32,7 +34,7 @@ use self::{
 use crate::{
     limits,
     status::Status,
-    target::{Batches, Change, Key, Outcome, Stored, Target},
+    target::{Batches, Change, Key, Outcome, Stored, Target, VETO_PREFIX},
 };
 
 /// The size of a subject token in an `AudienceDecision`, in bytes.
@@ -274,7 +276,8 @@ impl<'a, T: Target> Mirror<'a, T> {
 
     async fn check_batch(&self, batch: &[MemberId]) -> Result<CheckAudienceResponse> {
         let keys = batch.iter().map(|id| self.index.parts(*id));
-        let identifiers = keys.map(|(kind, value)| identifier::value(kind, value));
+        let identifiers = keys
+            .map(|(kind, value)| identifier::value(kind.trim_start_matches(VETO_PREFIX), value));
         let response = self.settings.client.check_audience(CheckAudienceRequest {
             identifiers: identifiers.collect(),
             ..self.settings.request.clone()
@@ -326,8 +329,12 @@ impl<'a, T: Target> Mirror<'a, T> {
         let expiry = expiry.filter(|_| result.valid_for_ms > 0);
         let expires = expiry.map_or(u32::MAX, |at| self.seconds(at));
         self.next_expiry = self.next_expiry.min(expires);
-        let outcome =
+        let mut outcome =
             Outcome { allowed: result.decision() == Decision::Allow, reason: result.reason() };
+        if outcome.reason == Reason::DefaultDeny && self.index.parts(id).0.starts_with(VETO_PREFIX)
+        {
+            outcome = Outcome { allowed: true, reason: Reason::DefaultAllow };
+        }
         let member = self.index.member(id);
         (member.is_queued, member.expires) = (false, expires);
         let before = std::mem::replace(&mut member.stored, Stored::Is(outcome));

@@ -70,7 +70,7 @@ impl Links<'_> {
         let convert = |key: &Key| identifier::value(&key.kind, &key.value);
         let linkable = |keys: &'_ [Key]| -> Vec<Key> {
             keys.iter()
-                .filter(|key| key.is_storable())
+                .filter(|key| key.is_storable() && !source.is_group(key))
                 .filter(|key| IdentifierRef::from(&convert(key)).placeholder().is_none())
                 .cloned()
                 .collect()

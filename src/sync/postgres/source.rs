@@ -10,7 +10,8 @@ use anyhow::{Context as _, Result};
 use async_stream::{stream, try_stream};
 use futures::TryStreamExt as _;
 use postgres_protocol::escape::escape_identifier as quote;
-use refrain_client::Client;
+use refrain_client::{Client, identifier};
+use refrain_proto::v1::CheckAudienceRequest;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Row;
 
@@ -24,7 +25,7 @@ use super::{
 use crate::{
     audience, limits,
     status::Status,
-    target::{Batches, Key, remove_ignored_zeros},
+    target::{Batches, Key, VETO_PREFIX, is_custom, remove_ignored_zeros},
 };
 
 pub struct Source {
@@ -34,6 +35,8 @@ pub struct Source {
     pub(super) status_table: String,
     /// Whether the applied script ignores the all-zero ID. An older one needs a decision for it.
     pub(super) ignores_zeros: Cell<bool>,
+    /// The columns' types that were group types at the start of the last run.
+    pub(super) groups: RefCell<Vec<String>>,
     /// Both are `None` in a dry run.
     pub(super) linker: Option<Linker>,
     pub(super) bitmap: Option<Rc<RefCell<Bitmap>>>,
@@ -50,11 +53,15 @@ impl Source {
             );
             let found = connection.client.execute(&query, &[]).await.map_err(describe)?;
             source.ignores_zeros.set(found > 0);
+            source.find_groups().await?;
             if let Some(path) = &config.file {
                 let kinds = config.columns.values().cloned().collect();
                 let mut batches = audience::read_file(path, kinds, found > 0);
                 while let Some(keys) = batches.try_next().await? {
-                    yield keys;
+                    // The table's rows can have a listed group alone or beside a person.
+                    let groups = keys.iter().filter(|key| source.is_group(key));
+                    let vetoes = groups.map(veto).collect();
+                    yield [keys, vetoes].concat();
                 }
                 return;
             }
@@ -99,7 +106,41 @@ impl Source {
         if self.ignores_zeros.get() {
             people.iter_mut().for_each(remove_ignored_zeros);
         }
+        for row in &mut people {
+            if !row.iter().all(|key| self.is_group(key)) {
+                for key in row.iter_mut().filter(|key| self.is_group(key)) {
+                    *key = veto(key);
+                }
+            }
+        }
         Ok(people)
+    }
+
+    /// Finds the group types with a trial check, in which a group has tokens but no person. Reading
+    /// the namespace's settings would require access to all namespaces.
+    async fn find_groups(&self) -> Result<()> {
+        let mut groups = Vec::new();
+        for kind in self.config.columns.values().filter(|kind| is_custom(kind)) {
+            let response = self.client.check_audience(CheckAudienceRequest {
+                identifiers: vec![identifier::value(kind, "trial")],
+                explain: true,
+                ..self.config.request()
+            });
+            let results = match response.await {
+                // The checks of the column's values report this, if it has any.
+                Err(error) if error.reason() == "IDENTIFIER_TYPE_UNDECLARED" => continue,
+                response => response?.results,
+            };
+            if results.iter().any(|one| one.person.is_empty() && !one.tokens.is_empty()) {
+                groups.push(kind.clone());
+            }
+        }
+        self.groups.replace(groups);
+        Ok(())
+    }
+
+    pub(super) fn is_group(&self, key: &Key) -> bool {
+        key.kind.starts_with(VETO_PREFIX) || self.groups.borrow().contains(&key.kind)
     }
 
     /// Polls for new and changed rows. Errors go to the status, because the next run finds the rows
@@ -132,6 +173,10 @@ impl Source {
         }
         Ok(people)
     }
+}
+
+fn veto(group: &Key) -> Key {
+    Key { kind: format!("{VETO_PREFIX}{}", group.kind), value: group.value.clone() }
 }
 
 struct Poller {

@@ -6,7 +6,10 @@ use postgres_protocol::escape::{escape_identifier as quote, escape_literal as li
 use refrain_domain::Placeholder;
 
 use super::{PostgresConfig, WhenStale, query_path};
-use crate::limits::MAX_BITMAP_KEYS;
+use crate::{
+    limits::MAX_BITMAP_KEYS,
+    target::{VETO_PREFIX, is_custom},
+};
 
 /// Returns the qualified name of one of a connector's tables or views.
 pub fn relation(connector: &str, suffix: &str) -> String {
@@ -69,8 +72,9 @@ impl PostgresConfig {
     }
 
     /// Returns a condition that is true if a row has an identifier and all of them are allowed.
-    /// `is_allowed` builds the lookup from the identifier's position, type and value.
-    fn condition(&self, is_allowed: impl Fn(usize, String, &str) -> String) -> String {
+    /// `is_allowed` builds the lookup from the type, the value and the identifier's position, which
+    /// is `None` for a group's veto.
+    fn condition(&self, is_allowed: impl Fn(Option<usize>, String, &str) -> String) -> String {
         let (mut present, mut conditions) = (Vec::new(), Vec::new());
         let values = || Placeholder::VALUES.iter();
         let zeros = values().filter(|(_, kind)| *kind == Placeholder::Zeros);
@@ -81,7 +85,7 @@ impl PostgresConfig {
             present.push(format!("coalesce({value}, '') <> ''"));
             let mut accepted = vec![
                 format!("coalesce({value}, '') = ''"),
-                is_allowed(place, literal(kind), &value),
+                is_allowed(Some(place), literal(kind), &value),
             ];
             // The all-zero ID is ignored beside a real identifier.
             let others = self.columns.keys().filter(|other| *other != column);
@@ -92,6 +96,15 @@ impl PostgresConfig {
                     "btrim({value}) IN ({zeros})\n      AND NOT ARRAY[{others}] <@ \
                      ARRAY[{placeholders}]"
                 ));
+            }
+            // Any custom type can become a group, which only vetoes beside an allowed identifier.
+            if is_custom(kind) && !others.is_empty() {
+                let others = self.columns.iter().enumerate().filter(|(other, _)| *other != place);
+                let others = others.map(|(place, (column, kind))| {
+                    is_allowed(Some(place), literal(kind), &self.identifier(column))
+                });
+                let veto = is_allowed(None, literal(&format!("{VETO_PREFIX}{kind}")), &value);
+                accepted.push(format!("({}) AND {veto}", others.collect::<Vec<_>>().join(" OR ")));
             }
             conditions.push(format!("({})", accepted.join(" OR ")));
         }
@@ -120,10 +133,12 @@ impl PostgresConfig {
 
     /// Returns the condition for [`Self::joins`]. It starts with the usual case, in which every
     /// join matches, because the other tests convert each column to text again.
-    fn join_condition(&self) -> String {
+    fn join_condition(&self, name: &str) -> String {
         let matches = |place| format!("refrain_{place}.identifier IS NOT NULL");
         let all: Vec<_> = (0..self.columns.len()).map(matches).collect();
-        let condition = self.condition(|place, _, _| matches(place));
+        let condition = self.condition(|place, kind, value| {
+            place.map_or_else(|| format!("{}({kind}, {value})", relation(name, "_allows")), matches)
+        });
         format!("{}\n    OR {condition}", all.join(" AND "))
     }
 
@@ -191,7 +206,7 @@ impl PostgresConfig {
             ("columns", join(columns, quote)),
             ("condition", literal(&condition)),
             ("bitmap_condition", literal(&self.bitmap_condition(name))),
-            ("join_condition", literal(&self.join_condition())),
+            ("join_condition", literal(&self.join_condition(name))),
             ("joins", literal(&self.joins(name))),
             ("allowed_name", literal(&allowed)),
             ("joined_name", literal(&relation(name, "_joined"))),

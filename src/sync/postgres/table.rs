@@ -144,6 +144,7 @@ impl<'a> Table<'a> {
             status: Rc::clone(status),
             status_table: self.status.clone(),
             ignores_zeros: true.into(),
+            groups: RefCell::default(),
             linker: (is_writer && self.config.link_identifiers).then(Linker::default),
             bitmap: is_writer.then(|| Rc::clone(&self.bitmap)),
         })

@@ -47,7 +47,7 @@ async fn invalid_purposes_change_nothing() {
         ("marketing", definition(false, true), 409, "WIDENS_ALLOW"),
         ("sale.post", definition(false, true), 409, "ESSENTIAL_MISPLACED"),
         // An omitted field must not default to a value that allows processing.
-        ("post", json!({ "essential": false }), 400, "MESSAGE_INVALID"),
+        ("post", json!({ "essential": false }), 400, "DEFAULT_REQUIRED"),
         ("post", json!({ "default_deny": true }), 400, "MESSAGE_INVALID"),
         ("post", json!({ "default_deny": 1, "essential": false }), 400, "MESSAGE_INVALID"),
     ] {

@@ -2,6 +2,7 @@
 
 mod audit;
 mod bitmap;
+mod groups;
 mod identifiers;
 mod joins;
 mod locks;
