@@ -211,13 +211,15 @@ impl Registry {
         self.id(purpose).and_then(|id| self.deciding_type(id)) == Some(name)
     }
 
-    /// Returns the latest revision at which any descendant of `id` that is denied by default was
-    /// registered or redefined. An opt-in to `id` that predates this revision does not grant
-    /// consent for the new or redefined purpose.
+    /// Returns the latest revision at which any descendant of `id` that is denied by default, or
+    /// follows its parent, was registered or redefined. An opt-in to `id` that predates this
+    /// revision may not cover that purpose.
     pub(crate) fn last_consent_needed(&self, id: PurposeId) -> Revision {
         let denied = self.purposes.iter().zip(1_u16..).filter(|(entry, at)| {
             let purpose = &entry.purpose;
-            purpose.denies(None) && !purpose.removed && self.is_descendant(PurposeId(*at), id)
+            (purpose.denies(None) || purpose.origin.follows_parent)
+                && !purpose.removed
+                && self.is_descendant(PurposeId(*at), id)
         });
         denied.map(|(entry, _)| entry.purpose.since).max().unwrap_or(0)
     }

@@ -176,13 +176,14 @@ impl<'a> Check<'a> {
         let opt_ins = self.people[id].choices_of(ChoiceKind::OptIn);
         let valid = opt_ins
             .filter(|one| self.is_own_consent(id, one, purpose) && self.is_valid(one, purpose));
-        valid.max_by_key(|one| one.record.recency()).filter(|opt_in| {
+        let covering = valid.filter(|opt_in| {
             let is_older =
                 |one: &Purpose| one.since < opt_in.record.revision() && one.since_at <= opt_in.at;
             !is_required
                 || opt_in.purpose() == purpose
                 || self.registry.consent_covers(opt_in.purpose(), purpose, is_older)
-        })
+        });
+        covering.max_by_key(|one| one.record.recency())
     }
 
     /// Rule 6: whether another identifier's consent counts for one that has none.

@@ -177,6 +177,7 @@ impl State {
         let decisions: Vec<_> = decisions.collect();
         let stored = |tokens| {
             SubjectToken::identifiers(tokens)
+                .filter(|one| !self.namespaces.is_group(namespace_id, &one[0].identifier_type))
                 .filter_map(|one| self.stored_region(namespace_id, one))
         };
         let known: Vec<_> = stored(tokens).chain(query.region).collect();

@@ -1,7 +1,10 @@
 //! Tests for the parts of feature level 20 that the random histories do not cover, such as limits,
 //! changes of settings, spellings and retries.
 
+mod defaults;
 mod gates;
+mod groups;
+mod regions;
 mod upgrade;
 
 use super::family::{Family, ns};

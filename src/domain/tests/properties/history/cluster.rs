@@ -22,6 +22,7 @@ pub fn purpose_name(purpose: steps::Purpose) -> PurposeName {
         steps::Purpose::All => "*",
         steps::Purpose::Marketing => "marketing",
         steps::Purpose::Mail => "marketing.email",
+        steps::Purpose::News => "marketing.email.news",
         steps::Purpose::Sms => "marketing.sms",
         steps::Purpose::Calls => "marketing.phone",
         steps::Purpose::Profiling => "profiling",
@@ -31,7 +32,7 @@ pub fn purpose_name(purpose: steps::Purpose) -> PurposeName {
 }
 
 fn region_code(region: steps::Region) -> Region {
-    Region::parse(["DE", "US-TX"][region as usize]).unwrap()
+    Region::parse(["DE", "US-TX", "RE"][region as usize]).unwrap()
 }
 
 fn list_name(list: List) -> ListName {
@@ -47,6 +48,7 @@ pub fn token(space: Space, id: Id) -> SubjectToken {
         Type::Phone => "phone",
         Type::Device => "device",
         Type::Custom => "loyalty",
+        Type::Group => "workspace",
     };
     SubjectToken::new(IdentifierType::parse(kind).unwrap(), token)
 }
@@ -92,6 +94,9 @@ impl Cluster {
         }
         let regions = vec![(Region::parse("EU").unwrap(), true)];
         harness.put(Purpose { regions, ..purpose("marketing.sms") }).unwrap();
+        let follows_parent = harness.state.supports(Feature::ParentDefaults);
+        let origin = DefaultOrigin { follows_parent, ..DefaultOrigin::default() };
+        harness.put(Purpose { origin, ..purpose("marketing.email.news") }).unwrap();
         harness.now = BEGIN;
         let mut cluster =
             Self { harness, imports: Vec::new(), evidence: evidence("ticked the box") };
@@ -105,8 +110,34 @@ impl Cluster {
             };
             cluster.approve(ProposedChange::Settings(settings)).unwrap();
         }
+        if cluster.harness.state.supports(Feature::Groups) {
+            cluster.declare_groups(&["workspace"]);
+        }
         cluster.scan();
         cluster
+    }
+
+    pub fn declare_groups(&mut self, types: &[&str]) {
+        let groups = Some(types.iter().map(|name| name.parse().unwrap()).collect());
+        for space in SPACES {
+            let types = TypeSettings { groups: groups.clone(), ..TypeSettings::default() };
+            let settings = NamespaceSettings { types, ..unchanged_settings(namespace(space)) };
+            self.approve(ProposedChange::Settings(settings)).unwrap();
+        }
+        self.scan();
+    }
+
+    fn set_defaults(&mut self, of: steps::Purpose, own: steps::Defaults) -> Result<(), Rejection> {
+        let put = Purpose {
+            default_deny: own.denies == Some(true),
+            regions: Vec::from_iter(own.denies_in_eu.then(|| (Region::parse("EU").unwrap(), true))),
+            origin: DefaultOrigin { follows_parent: own.denies.is_none(), ..Default::default() },
+            ..purpose(purpose_name(of).as_str())
+        };
+        match self.harness.put(put.clone()) {
+            Err(Rejection::WidensAllow { .. }) => self.approve(ProposedChange::Purpose(put)),
+            result => result.map(drop),
+        }
     }
 
     pub fn query(&self, check: &Check) -> Query {
@@ -193,6 +224,7 @@ impl Cluster {
                 namespace: namespace(space),
                 ..terms(self.harness.now, hours * 60, &["marketing"])
             })),
+            Step::SetDefaults(purpose, own) => self.set_defaults(purpose, own),
             Step::Wait(hours) => {
                 self.harness.now += hours * HOUR;
                 Ok(())
@@ -219,7 +251,9 @@ impl Cluster {
     }
 
     fn tokens(&self, space: Space, ids: &[Id], action: Action) -> Vec<SubjectToken> {
-        let may_link = self.inherits() && ids.len() > 1 && !matches!(action, Action::Erase { .. });
+        let members = ids.iter().filter(|id| **id != Id::Workspace);
+        let may_link =
+            self.inherits() && members.count() > 1 && !matches!(action, Action::Erase { .. });
         let with_suffix = |id: &Id| SubjectToken {
             suffix: self.digits(space, &[*id]).filter(|_| may_link).map(|digits| {
                 Box::new(crate::token::Suffix {
@@ -322,6 +356,14 @@ impl Cluster {
                 children,
                 region: None,
                 may_allow: false,
+            }),
+            Action::Locate(region, may_allow) => Body::LinkIdentifiers(LinkIdentifiers {
+                request_id,
+                namespace,
+                tokens,
+                children,
+                region: Some(region_code(region)),
+                may_allow,
             }),
             Action::Signal => Body::ReportSignal(ReportSignal {
                 request_id,

@@ -1,6 +1,6 @@
 //! Tracks the reasons and the features that the compared histories have exercised.
 
-use super::steps::{Action, Check, Id, List, Space, Step};
+use super::steps::{Action, Check, Id, List, Purpose, Space, Step};
 use crate::Mark;
 use crate::Reason::{
     self, Bounced, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut,
@@ -15,7 +15,12 @@ pub struct StepEffect<'a> {
     pub after: Reason,
 }
 
-const FEATURES: [&str; 35] = [
+const FEATURES: [&str; 40] = [
+    "region from a link",
+    "default of the parent",
+    "consent for a topic",
+    "veto of a group",
+    "end of a veto",
     "opt-out in a relative",
     "opt-out on a device",
     "last word",
@@ -65,6 +70,9 @@ impl StepEffect<'_> {
             Step::ByValue(space, ids, action) | Step::ByToken(space, ids, action) => {
                 (space, ids, action)
             }
+            Step::SetDefaults(purpose, _) if *purpose != self.check.purpose => {
+                return Some("default of the parent");
+            }
             Step::Undo(_) if allows => return Some("undo"),
             Step::Attach(_) if denies => return Some("attach"),
             Step::Detach(_) if allows => return Some("detach"),
@@ -76,6 +84,14 @@ impl StepEffect<'_> {
         let is_by_value = matches!(self.step, Step::ByValue(..));
         let is_in_parent = self.check.space == Space::Company;
         Some(match action {
+            Action::Locate(..) if self.after == DefaultAllow => "region from a link",
+            Action::OptIn(Purpose::Mail, _)
+                if self.before == DefaultDeny && self.check.purpose == Purpose::News =>
+            {
+                "consent for a topic"
+            }
+            _ if *ids == [Id::Workspace] && is_partly_unnamed && denies => "veto of a group",
+            _ if *ids == [Id::Workspace] && is_partly_unnamed && allows => "end of a veto",
             _ if (self.before, self.after) == (DefaultDeny, DefaultAllow) => "recorded region",
             Action::OptIn(_, terms) if allows && terms.expressed.is_some() => "backdated opt-in",
             Action::OptIn(..) if allows && is_unnamed && self.after == OptedIn => {

@@ -132,6 +132,9 @@ fn verify(cluster: &Cluster, query: &Query) -> Result<Rule, String> {
     }
     match &explanation.remedy {
         None if verdict.reason == Reason::Essential => {}
+        // No choice of a group changes its default.
+        None if explanation.groups.len() == query.at(0).tokens.len()
+            && verdict.decision == Decision::Deny => {}
         None => return fail("there is no remedy"),
         Some(remedy) => match follow(cluster, query, remedy) {
             Ok(after) if after.decision != verdict.decision => {}

@@ -1,14 +1,15 @@
 //! Compares the state with a model of the manual over random histories, which [`safety`],
 //! [`upgrade`] and [`replicas`] also use. To change a rule, change the manual and [`model`] first.
 //!
-//! The histories have no changes to purposes or linked types, consent texts, `also_denied_by`,
-//! alternate tokens, unnamed lists, or dated opt-ins and opt-outs with equal timestamps. They stay
-//! below the limits on a person's identifiers and on an identifier's links.
+//! The histories have no changes to linked types, consent texts, `also_denied_by`, alternate
+//! tokens, unnamed lists, or dated opt-ins and opt-outs with equal timestamps. They stay below the
+//! limits on a person's identifiers and on an identifier's links.
 
 mod cluster;
 mod coverage;
 mod examples;
 mod explanations;
+mod extras;
 mod model;
 mod periods;
 mod regressions;
@@ -25,7 +26,7 @@ use proptest::test_runner::contextualize_config;
 use self::cluster::{Cluster, Query};
 use self::coverage::{Coverage, StepEffect};
 use self::model::Model;
-use self::steps::{Action, Check, IDS, Id, Purpose, Region, SPACES, Step, history};
+use self::steps::{Action, Check, IDS, Id, Purpose, Region, SPACES, Step};
 use crate::{Decision, FEATURE_LEVEL, Reason, fixtures::restored};
 
 /// After each step but the last, one in this many checks is compared with the model.
@@ -48,6 +49,7 @@ fn checks(history: &[Step]) -> Vec<Check> {
     if let [first, _, .., last] = *real {
         groups.extend([vec![first, last], real.to_vec()]);
     }
+    let has_defaults = history.iter().any(|step| matches!(step, Step::SetDefaults(..)));
     let mut checks = Vec::new();
     for space in SPACES {
         let mut add = |ids: &[_], purpose, region| {
@@ -59,6 +61,9 @@ fn checks(history: &[Step]) -> Vec<Check> {
             add(ids, Purpose::Sms, (ids.len() > 1).then_some(Region::Germany));
             add(ids, Purpose::Sms, Some(Region::Texas));
             add(ids, Purpose::Profiling, None);
+            if has_defaults {
+                add(ids, Purpose::News, None);
+            }
         }
         if !real.is_empty() {
             add(real, Purpose::Service, None);
@@ -70,7 +75,7 @@ fn checks(history: &[Step]) -> Vec<Check> {
 /// Applies random histories, and calls `verify` for each of their checks.
 fn after_each_history(mut verify: impl FnMut(&Cluster, &Query) -> Result<(), String>) {
     let start = Cluster::at_level(FEATURE_LEVEL);
-    assert_all(seeds(640), |history: &[Step]| {
+    assert_for(extras::history, seeds(640), |history: &[Step]| {
         let mut cluster = start.clone();
         for step in history {
             // A rejected step is part of the history too.
@@ -156,8 +161,17 @@ fn simpler(history: &[Step], index: usize) -> Vec<Vec<Step>> {
     steps.iter().map(|step| [&history[..index], step, later].concat()).collect()
 }
 
+/// Asserts a property of the random histories that every feature level accepts.
+fn assert_all(seeds: Range<u64>, property: impl FnMut(&[Step]) -> Result<(), String>) {
+    assert_for(steps::history, seeds, property);
+}
+
 /// Asserts a property of random histories. Reports the first failures without their needless steps.
-fn assert_all(seeds: Range<u64>, mut property: impl FnMut(&[Step]) -> Result<(), String>) {
+fn assert_for(
+    history: fn(u64) -> Vec<Step>,
+    seeds: Range<u64>,
+    mut property: impl FnMut(&[Step]) -> Result<(), String>,
+) {
     let mut property = |history: &[Step]| {
         catch_unwind(AssertUnwindSafe(|| property(history))).unwrap_or_else(|_| Err("panic".into()))
     };
@@ -191,7 +205,9 @@ fn decisions_match_model() {
     // Some seeds need additional histories for a rare feature.
     while !coverage.is_sufficient() {
         assert!(next.start < seeds.end + 2000, "the histories cover too little: {coverage:?}");
-        assert_all(next.clone(), |history| compare(start.clone(), history, &mut coverage));
+        assert_for(extras::history, next.clone(), |history| {
+            compare(start.clone(), history, &mut coverage)
+        });
         next = next.end..next.end + 20;
     }
     println!("{} histories", next.start - seeds.start);

@@ -7,11 +7,19 @@ use super::cluster::{Cluster, namespace, purpose_name, token};
 use super::examples::PLAIN;
 use super::model::Model;
 use super::steps::{self, Action, Check, Id, SPACES, Space, Step};
-use super::{assert_all, checks, seeds};
+use super::{assert_all, assert_for, checks, extras, seeds};
 use crate::{fixtures::*, *};
 
-/// Plays a history. In its middle, raises the level and restarts a second node from a snapshot.
-fn replicas_agree(mut cluster: Cluster, history: &[Step]) -> Result<(), String> {
+fn replicas_agree(cluster: Cluster, history: &[Step]) -> Result<(), String> {
+    replicas_agree_after(cluster, history, |cluster| cluster.raise_level(FEATURE_LEVEL))
+}
+
+/// Plays a history. In its middle, makes a change and restarts a second node from a snapshot.
+fn replicas_agree_after(
+    mut cluster: Cluster,
+    history: &[Step],
+    change: fn(&mut Cluster),
+) -> Result<(), String> {
     let (mut change_log, mut index) = (ChangeLog::default(), 1);
     let mut follower = gates::register(&mut cluster.harness, &mut change_log);
     let subscriptions = SPACES
@@ -24,7 +32,7 @@ fn replicas_agree(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
         cluster.harness.log = Some(Vec::new());
         if number == history.len() / 2 {
             follower = restored(&follower);
-            cluster.raise_level(FEATURE_LEVEL);
+            change(&mut cluster);
         }
         let _ = cluster.apply(step);
         for command in cluster.harness.log.take().unwrap() {
@@ -73,7 +81,14 @@ fn replicas_agree(mut cluster: Cluster, history: &[Step]) -> Result<(), String> 
 #[test]
 fn gates_backups_and_snapshots_match_node() {
     let start = Cluster::at_level(FEATURE_LEVEL);
-    assert_all(seeds(256), |history| replicas_agree(start.clone(), history));
+    assert_for(extras::history, seeds(256), |history| replicas_agree(start.clone(), history));
+}
+
+#[test]
+fn gates_backups_and_snapshots_match_node_after_linked_type_becomes_group() {
+    let start = Cluster::at_level(FEATURE_LEVEL);
+    let declare = |cluster: &mut Cluster| cluster.declare_groups(&["workspace", "loyalty"]);
+    assert_all(seeds(256), |history| replicas_agree_after(start.clone(), history, declare));
 }
 
 #[test]
@@ -169,7 +184,7 @@ fn is_unwatched(step: &Step) -> bool {
             }
             action => matches!(action, Action::AskToConfirm(_)),
         },
-        Step::Override(..) => true,
+        Step::Override(..) | Step::SetDefaults(..) => true,
         Step::Attach(_) | Step::Detach(_) | Step::Undo(_) | Step::Wait(_) => false,
     }
 }

@@ -69,7 +69,7 @@ fn may_end_denial(before: &Model, after: &Model, step: &Step, check: &Check) -> 
     let has_account = check.ids.iter().any(|id| id.kind() == Type::Account);
     let extends_consent = links && has_account && lenient == Reason::DefaultDeny;
     // A kept opt-out must not deny an allowed child, so nothing is kept if all are allowed.
-    let children = check.purpose.children();
+    let children = check.purpose.descendants();
     let was_allowed =
         |&purpose| before.reason(&Check { purpose, ..check.clone() }) != Reason::OptedOut;
     let keeps_nothing = erases && !children.is_empty() && children.iter().all(was_allowed);

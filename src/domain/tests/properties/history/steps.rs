@@ -35,13 +35,15 @@ pub enum Id {
     /// One of the additional addresses that make a crowd.
     ExtraEmail(u8),
     ExtraAccount(u8),
+    /// A group, which only [`super::extras`] names.
+    Workspace,
     /// An address that no random history names.
     Stranger,
     /// The hash of the last ten digits of `Phone`. Requests name it alone.
     Digits,
 }
 
-pub const IDS: [Id; 15] = [
+pub const IDS: [Id; 16] = [
     Id::Email,
     Id::Account,
     Id::Phone,
@@ -55,6 +57,7 @@ pub const IDS: [Id; 15] = [
     Id::ExtraAccount(0),
     Id::ExtraAccount(1),
     Id::ExtraAccount(2),
+    Id::Workspace,
     Id::Stranger,
     Id::Digits,
 ];
@@ -70,6 +73,7 @@ pub enum Type {
     Phone,
     Device,
     Custom,
+    Group,
 }
 
 impl Type {
@@ -87,6 +91,7 @@ impl Id {
             Self::Phone | Self::Digits => Type::Phone,
             Self::Device => Type::Device,
             Self::Loyalty => Type::Custom,
+            Self::Workspace => Type::Group,
         }
     }
 }
@@ -97,6 +102,8 @@ pub enum Purpose {
     All,
     Marketing,
     Mail,
+    /// A topic of `Mail`.
+    News,
     /// Denied by default in the EU.
     Sms,
     /// No random history names it.
@@ -118,21 +125,34 @@ pub const GPC_PURPOSE: Purpose = Purpose::Marketing;
 impl Purpose {
     /// Returns whether `other` is this purpose or one of its descendants.
     pub fn covers(self, other: Self) -> bool {
-        self == other || self == Self::All || self.children().contains(&other)
+        self == other || other.parent().is_some_and(|parent| self.covers(parent))
     }
 
     pub fn overlaps(self, other: Self) -> bool {
         self.covers(other) || other.covers(self)
     }
 
-    /// Returns the children of a purpose that can be checked.
-    pub fn children(self) -> &'static [Self] {
-        if self == Self::Marketing { &[Self::Mail, Self::Sms, Self::Calls] } else { &[] }
+    pub fn parent(self) -> Option<Self> {
+        match self {
+            Self::All => None,
+            Self::Marketing | Self::Profiling | Self::Analytics | Self::Service => Some(Self::All),
+            Self::Mail | Self::Sms | Self::Calls => Some(Self::Marketing),
+            Self::News => Some(Self::Mail),
+        }
+    }
+
+    /// Returns the descendants of a purpose that can be checked.
+    pub fn descendants(self) -> &'static [Self] {
+        match self {
+            Self::Marketing => &[Self::Mail, Self::Sms, Self::Calls, Self::News],
+            Self::Mail => &[Self::News],
+            _ => &[],
+        }
     }
 
     pub fn deciding_type(self) -> Option<Type> {
         match self {
-            Self::Mail => Some(Type::Email),
+            Self::Mail | Self::News => Some(Type::Email),
             Self::Sms | Self::Calls => Some(Type::Phone),
             Self::All | Self::Marketing | Self::Profiling | Self::Analytics | Self::Service => None,
         }
@@ -143,6 +163,16 @@ impl Purpose {
 pub enum Region {
     Germany,
     Texas,
+    /// A territory of the EU.
+    Reunion,
+}
+
+/// The own defaults of a purpose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Defaults {
+    /// Whether it denies everywhere, or `None` if it follows its parent.
+    pub denies: Option<bool>,
+    pub denies_in_eu: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -190,6 +220,8 @@ pub enum Action {
     /// A browser signal, which denies [`GPC_PURPOSE`].
     Signal,
     Link,
+    /// A link with a region, and whether the caller may opt people in.
+    Locate(Region, bool),
     Unlink {
         keep_opt_outs: bool,
         together: bool,
@@ -223,6 +255,7 @@ impl Action {
             Self::OptIn(..)
             | Self::OptOutExcept(..)
             | Self::AskToConfirm(_)
+            | Self::Locate(..)
             | Self::Unlink { .. }
             | Self::Mark(_)
             | Self::LeaveList(..) => false,
@@ -243,6 +276,8 @@ pub enum Step {
     Detach(Space),
     /// Suspends everyone's opt-outs for `Marketing` and its children for a number of hours.
     Override(Space, u64),
+    /// Replaces the own defaults of a purpose.
+    SetDefaults(Purpose, Defaults),
     /// Lets an additional number of hours pass.
     Wait(u64),
 }
@@ -258,6 +293,7 @@ impl Step {
             | Self::Attach(_)
             | Self::Detach(_)
             | Self::Override(..)
+            | Self::SetDefaults(..)
             | Self::Wait(_) => None,
         }
     }
@@ -409,7 +445,10 @@ impl Generator {
             48..52 => Action::DatedOptOut(purpose, Ago(*AGES.choose(rng).unwrap())),
             52..54 => {
                 let broad = *[Purpose::All, Purpose::Marketing].choose(rng).unwrap();
-                Action::OptOutExcept(broad, *Purpose::Marketing.children().choose(rng).unwrap())
+                Action::OptOutExcept(
+                    broad,
+                    *[Purpose::Mail, Purpose::Sms, Purpose::Calls].choose(rng).unwrap(),
+                )
             }
             _ => Action::Erase { linked: rng.random(), related: rng.random() },
         }

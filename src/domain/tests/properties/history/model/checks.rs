@@ -37,11 +37,19 @@ impl View<'_> {
         if check.purpose == Purpose::Service {
             return Reason::Essential;
         }
-        let tokens: Vec<_> = check.ids.iter().map(|id| self.token(*id)).collect();
+        let tokens = check.ids.iter().map(|id| self.token(*id));
+        let (groups, members): (Vec<_>, Vec<_>) =
+            tokens.partition(|one| one.id.kind() == Type::Group);
         let evaluate =
-            |purpose| Evaluation { is_lenient, ..Evaluation::new(self, &tokens, purpose) };
-        let whole = evaluate(check.purpose);
-        let parts: Vec<_> = check.purpose.children().iter().copied().map(evaluate).collect();
+            |tokens, purpose| Evaluation { is_lenient, ..Evaluation::new(self, tokens, purpose) };
+        let whole = evaluate(&members, check.purpose);
+        let descendants = check.purpose.descendants().iter().copied();
+        let mut parts: Vec<_> = descendants.clone().map(|part| evaluate(&members, part)).collect();
+        // "Groups": each has the opt-outs and erasures that it would have alone.
+        for group in groups.chunks(1) {
+            parts
+                .extend(descendants.clone().chain([check.purpose]).map(|one| evaluate(group, one)));
+        }
 
         let mut denials = Vec::new();
         let mut overridden = Vec::new();
@@ -112,24 +120,32 @@ impl<'a> Evaluation<'a> {
 
     /// The second half of rule 6. An `overridden` identifier neither has nor gets a consent.
     fn reason_without_denials(&self, overridden: &[Token], region: Option<Region>) -> Reason {
-        let mut consenting = self.tokens.clone();
-        consenting
-            .retain(|token| !overridden.contains(token) && self.consents(*token).next().is_some());
+        let is_required = self.denies_by_default(region);
+        let consenting = |must_cover: bool| {
+            let counts = |one| !must_cover || self.view.model.covers(one, self.purpose);
+            let mut tokens = self.tokens.clone();
+            tokens.retain(|token| !overridden.contains(token) && self.consents(*token).any(counts));
+            tokens
+        };
+        let (willing, consenting) = (consenting(false), consenting(is_required));
         let mut reason = match (overridden, &consenting[..]) {
+            _ if is_required && self.tokens.is_empty() => Reason::DefaultDeny,
             ([], []) => Reason::DefaultAllow,
             ([], _) => Reason::OptedIn,
             _ => Reason::Overridden,
         };
         for &token in self.tokens.iter().filter(|token| !consenting.contains(token)) {
             let may_be_covered = !overridden.contains(&token);
-            if may_be_covered && self.addresses_cover(token, &consenting) {
-                continue;
-            }
-            if self.is_unconfirmed(token) {
+            if self.is_unconfirmed(token)
+                && !willing.contains(&token)
+                && !(may_be_covered && self.addresses_cover(token, &willing))
+            {
                 return Reason::Unconfirmed;
             }
-            let is_covered = may_be_covered && self.account_covers(token, &consenting);
-            if !is_covered && self.denies_by_default(token, region) {
+            let is_covered = may_be_covered
+                && (self.addresses_cover(token, &consenting)
+                    || self.account_covers(token, &consenting));
+            if !is_covered && is_required {
                 reason = Reason::DefaultDeny;
             }
         }
@@ -157,13 +173,5 @@ impl<'a> Evaluation<'a> {
             && accounts.map(|account| self.view.person(*account)).any(|person| {
                 person.contains(&token) || self.view.attached(&person).contains(&token)
             })
-    }
-
-    /// "Regional defaults": the stricter region applies, or the strictest if none is known.
-    fn denies_by_default(&self, token: Token, region: Option<Region>) -> bool {
-        let own = Token { space: self.view.space, ..token };
-        let regions = [region, self.view.model.regions.get(&own).copied()];
-        let is_strict = regions == [None, None] || regions.contains(&Some(Region::Germany));
-        self.purpose == Purpose::Profiling || self.purpose == Purpose::Sms && is_strict
     }
 }

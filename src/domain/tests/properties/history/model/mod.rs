@@ -4,6 +4,7 @@
 //! one answer for every check of every history.
 
 mod checks;
+mod defaults;
 mod links;
 mod lists;
 mod migration;
@@ -143,6 +144,8 @@ pub struct Model {
     /// The numbers that an erased person shared with another, until they are marked.
     reused: BTreeSet<Token>,
     regions: BTreeMap<Token, Region>,
+    /// The own defaults that steps have set.
+    defaults: BTreeMap<Purpose, defaults::Definition>,
     /// The children of `Company`.
     children: BTreeSet<Space>,
     /// The tokens that a write in a child has supplied together with the parent's.
@@ -165,12 +168,18 @@ impl Model {
         match *step {
             Step::ByValue(space, ref ids, action) | Step::ByToken(space, ref ids, action) => {
                 let by_value = matches!(step, Step::ByValue(..));
-                self.act(Request { space, ids, by_value }, action)?;
+                // "Groups": a write that names a person applies only to them.
+                let mut ids = ids.clone();
+                if ids.len() > 1 {
+                    ids.retain(|id| *id != Id::Workspace);
+                }
+                self.act(Request { space, ids: &ids, by_value }, action)?;
             }
             Step::Undo(back) => self.undo(back),
             Step::Attach(space) => _ = self.children.insert(space),
             Step::Detach(space) => self.detach(space),
             Step::Override(space, hours) => self.overrides.push((space, self.now + hours * HOUR)),
+            Step::SetDefaults(purpose, own) => self.set_defaults(purpose, own),
             Step::Wait(hours) => self.now += hours * HOUR,
         }
 
@@ -188,7 +197,11 @@ impl Model {
             Action::OptOutExcept(broad, narrow) => self.opt_out_except(request, broad, narrow),
             Action::AskToConfirm(purpose) => self.ask_to_confirm(request, purpose),
             Action::Signal => self.signal(request),
+            Action::Link | Action::Locate(..) if request.ids == [Id::Workspace] => {
+                return Err("LINK_INVALID");
+            }
             Action::Link => self.share_and_link(request),
+            Action::Locate(region, may_allow) => self.locate(request, region, may_allow)?,
             Action::Unlink { keep_opt_outs, together } => {
                 self.unlink(request, keep_opt_outs, together)?;
             }

@@ -8,10 +8,11 @@ use super::view::View;
 use super::{Kind, Model, Request, Statement, Token};
 
 /// The purposes that an opt-out can deny, with parents before their children.
-const NONESSENTIAL: [Purpose; 7] = [
+const NONESSENTIAL: [Purpose; 8] = [
     Purpose::All,
     Purpose::Marketing,
     Purpose::Mail,
+    Purpose::News,
     Purpose::Sms,
     Purpose::Calls,
     Purpose::Profiling,

@@ -199,7 +199,7 @@ fn authored(opt_in: &Statement) -> Vec<Statement> {
     let authors = match opt_in.holder.id.kind() {
         Type::Phone if opt_in.is_anonymous => vec![None],
         Type::Phone | Type::Custom => opt_in.named.iter().copied().map(Some).collect(),
-        Type::Email | Type::Account | Type::Device => Vec::new(),
+        Type::Email | Type::Account | Type::Device | Type::Group => Vec::new(),
     };
     authors
         .into_iter()

@@ -158,7 +158,7 @@ impl<'a> View<'a> {
         let counted = match token.id.kind() {
             Type::Email => Type::Account,
             Type::Account => Type::Email,
-            Type::Phone | Type::Device | Type::Custom => return false,
+            Type::Phone | Type::Device | Type::Custom | Type::Group => return false,
         };
         // A relative's link to this namespace's placeholder counts too.
         let links = self.model.links.iter().filter_map(|link| {
