@@ -95,7 +95,8 @@ class Snapshot:
 
 def has_opt_out(rows: list[Row], own: list[Row], purpose: str) -> bool:
     """Returns whether `rows` has an opt-out that no consent in `own` revokes."""
-    return any(row.get("opted_out_at") and not any(revokes(one, row, purpose) for one in own) for row in rows)
+    denying = (row for row in rows if row.get("opted_out_at") and purpose in row["denies"])
+    return any(not any(revokes(one, row, purpose) for one in own) for row in denying)
 
 
 def revokes(row: Row, opt_out: Row, purpose: str) -> bool:

@@ -97,7 +97,7 @@ impl Purpose {
     }
 
     /// Returns whether a consent to the channel covers the purpose, if it is a topic.
-    pub(crate) fn is_lenient(&self) -> bool {
+    pub fn is_lenient(&self) -> bool {
         self.origin.is_lenient || self.only_follows()
     }
 

@@ -25,7 +25,7 @@ pub fn current(
     async_stream::try_stream! {
         let mut affected = BTreeMap::new();
         let (mut batch, mut work) = (Vec::new(), 0);
-        for stored in state.active_records() {
+        for stored in state.exported_records() {
             work += 1;
             if filter.matches_subject(&stored) {
                 let purposes = affected

@@ -185,7 +185,6 @@ async fn stamp_agrees_with_check() {
 }
 
 #[tokio::test]
-#[ignore = "`unrecorded_signal_purposes` still expects a signal from the group"]
 async fn members_opt_in_outranks_their_earlier_signal() {
     let node = start().await;
     let body = json!({ "identifiers": both(), "purpose": "sale", "gpc": true });

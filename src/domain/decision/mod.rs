@@ -10,7 +10,7 @@ pub use denials::Denial;
 pub use people::{Author, Choice, ChoiceKind, Id, Identifier, Kind, Origin, People, Role};
 
 use crate::registry::PurposeId;
-use crate::{EventId, IdentifierType, Millis, Purpose, Registry};
+use crate::{EventId, IdentifierType, Millis, Registry};
 use denials::Question;
 
 /// Some identifiers that are checked together.
@@ -171,17 +171,15 @@ impl<'a> Check<'a> {
     }
 
     /// Returns an identifier's newest valid opt-in. If the default is DENY, an opt-in to an
-    /// ancestor must [cover](Registry::consent_covers) the purpose.
+    /// ancestor must [cover](Registry::covered_since) the purpose.
     pub fn consent(self, id: Id, purpose: PurposeId, is_required: bool) -> Option<&'a Choice> {
         let opt_ins = self.people[id].choices_of(ChoiceKind::OptIn);
         let valid = opt_ins
             .filter(|one| self.is_own_consent(id, one, purpose) && self.is_valid(one, purpose));
         let covering = valid.filter(|opt_in| {
-            let is_older =
-                |one: &Purpose| one.since < opt_in.record.revision() && one.since_at <= opt_in.at;
+            let is_newer = |(revision, at)| opt_in.record.revision() > revision && opt_in.at >= at;
             !is_required
-                || opt_in.purpose() == purpose
-                || self.registry.consent_covers(opt_in.purpose(), purpose, is_older)
+                || self.registry.covered_since(opt_in.purpose(), purpose).is_some_and(is_newer)
         });
         covering.max_by_key(|one| one.record.recency())
     }

@@ -4,27 +4,40 @@ use std::collections::BTreeMap;
 
 use super::{PurposeId, Registry};
 use crate::purpose::{Purpose, default_purposes};
-use crate::{Millis, Rejection, Revision, limits};
+use crate::{Millis, PurposeName, Rejection, Revision, limits};
 
 /// The `since` and `since_at` of a purpose that is older than every consent.
 const FROM_THE_START: (Revision, Millis) = (1, Millis(0));
 
 impl Registry {
-    /// Returns whether an opt-in covers a descendant that denies by default. `is_older` tests
-    /// whether a purpose's definition is older than the opt-in.
-    pub(crate) fn consent_covers(
+    /// Returns the revision and the time after which an opt-in covers a descendant that denies by
+    /// default, or `None` if it never does.
+    pub(crate) fn covered_since(
         &self,
         opted_in: PurposeId,
         id: PurposeId,
-        is_older: impl Fn(&Purpose) -> bool,
-    ) -> bool {
-        let between = || self.path(id).take_while(|step| *step != opted_in);
-        let decides = |step: PurposeId| match self.purpose(step)? {
-            purpose if is_older(purpose) => (!purpose.only_follows()).then_some(true),
-            purpose => (!(purpose.is_lenient() && self.is_topic(step))).then_some(false),
-        };
-        between().all(|step| self.consent_text(step).is_empty())
-            && between().find_map(decides).unwrap_or(true)
+    ) -> Option<(Revision, Millis)> {
+        if id == opted_in {
+            return Some((0, Millis(0)));
+        }
+        let entry = self.registered(id).filter(|entry| entry.purpose.consent_text.is_empty())?;
+        let (own, parent) = (self.since(id), self.covered_since(opted_in, entry.parent)?);
+        let is_included = entry.purpose.is_lenient() && self.is_topic(id);
+        Some(match (entry.purpose.only_follows(), is_included) {
+            (true, true) => parent,
+            (true, false) => parent.max(own),
+            (false, true) => parent.min(own),
+            (false, false) => own,
+        })
+    }
+
+    /// Returns each ancestor whose opt-ins cover a purpose that denies by default, and the revision
+    /// after which they do.
+    pub fn covering(&self, name: &PurposeName) -> impl Iterator<Item = (PurposeName, Revision)> {
+        self.id(name).into_iter().flat_map(move |id| {
+            let ancestors = self.path(id).skip(1);
+            ancestors.filter_map(move |one| Some((self.name(one)?, self.covered_since(one, id)?.0)))
+        })
     }
 
     fn is_topic(&self, id: PurposeId) -> bool {

@@ -91,7 +91,7 @@ fn denied(
             && confirmed.iter().all(|one| one.name != purpose.name)
     };
     let needs_own_consent = |one: &Purpose| {
-        let is_stricter = one.denies(None) && !one.only_follows() && !one.origin.is_lenient;
+        let is_stricter = one.denies(None) && !one.is_lenient();
         is_stricter || !one.consent_text.is_empty()
     };
     let excluded = registry.purposes().filter(|one| is_topic(one) && needs_own_consent(one));

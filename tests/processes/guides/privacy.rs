@@ -54,6 +54,25 @@ fn explanation_guide_works() {
 }
 
 #[test]
+fn groups_guide_works() {
+    Guide {
+        page: "groups.md",
+        setup: "for name in alice bob; do
+              refrain principal new $name --permissions all --config trial.toml > $name.token
+            done
+            chmod 600 alice.token bob.token
+            start --config trial.toml",
+        replace: &[
+            ("refrain opt-out", "export REFRAIN_TOKEN=$(cat bob.token); refrain opt-out"),
+            ("--explain", "--explain || test $? = 3"),
+        ],
+        expect: &["approved and applied", "approved and applied", "DENY", "group"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
 fn reports_guide_works() {
     Guide {
         page: "reports.md",

@@ -70,7 +70,9 @@ fn restore_raises_feature_level() {
         assert_eq!(harness.state.feature_level(), FEATURE_LEVEL);
         // The conversion runs at the oldest served level, so an older state is raised twice.
         let raised = usize::from(level < MIN_SERVED_LEVEL) + usize::from(level < FEATURE_LEVEL);
-        assert_eq!(events.len(), raised + 1, "{level}");
+        let others = events.iter().filter(|event| event.kind != EventKind::Purpose);
+        assert_eq!(others.count(), raised + 1, "{level}");
+        assert!(harness.state.registry().get(&name("marketing.email")).unwrap().only_follows());
         assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);
     }
 }

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use refrain_base::purpose_tree::path;
 use refrain_config::pages::Pages;
-use refrain_domain::{IdentifierType, Purpose, PurposeName, Region, Registry, Revision};
+use refrain_domain::{Purpose, PurposeName, Region, Registry};
 use serde_json::{Value, json};
 
 /// The purposes that may be disclosed to a visitor, and the settings that apply to them.
@@ -55,10 +54,8 @@ impl Rules<'_> {
             aliases.extend(former.map(|alias| (alias.to_string(), *name)));
             let denied_by = registry.related(&purpose.name).map(PurposeName::as_str);
             let denied_by = denied_by.filter(|other| relevant.contains_key(other));
-            let covering = path(name)
-                .skip(1)
-                .chain(["*"])
-                .filter_map(|ancestor| Some((ancestor, covered_since(&relevant, name, ancestor)?)));
+            let covering =
+                registry.covering(&purpose.name).map(|(name, since)| (name.to_string(), since));
             let mut rule = json!({
                 "essential": purpose.essential,
                 "covered_since": covering.collect::<BTreeMap<_, _>>(),
@@ -89,22 +86,4 @@ impl Rules<'_> {
             "revision": revisions.max().unwrap_or_default(),
         })
     }
-}
-
-/// Returns the first revision at which an opt-in to `ancestor` covers a purpose that denies by
-/// default, or `None` if it never does. Mirrors `Registry::consent_covers`.
-fn covered_since(all: &BTreeMap<&str, &Purpose>, name: &str, ancestor: &str) -> Option<Revision> {
-    if name == ancestor {
-        return Some(0);
-    }
-    let purpose = all.get(name).filter(|purpose| purpose.consent_text.is_empty())?;
-    let parent = covered_since(all, path(name).nth(1).unwrap_or("*"), ancestor)?;
-    let deciding_type = path(name).skip(1).find_map(|step| all.get(step)?.deciding_type.as_ref());
-    let is_topic = deciding_type.is_some_and(|kind| *kind != IdentifierType::NONE);
-    Some(match (purpose.only_follows(), is_topic) {
-        (true, true) => parent,
-        (true, false) => parent.max(purpose.since),
-        (false, true) if purpose.origin.is_lenient => parent.min(purpose.since),
-        (false, _) => purpose.since,
-    })
 }

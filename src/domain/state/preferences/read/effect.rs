@@ -3,9 +3,10 @@
 use super::decide::Gathered;
 use super::decide::{DecisionQuery, Reason};
 use super::query::StoredPreference;
-use crate::state::State;
+use crate::decision::Origin;
 use crate::state::preferences::store::record::{Key, Statement};
-use crate::{IdentifierType, Millis, PurposeName, ServiceName, SubjectToken};
+use crate::state::{State, registry::NamespaceId};
+use crate::{Change, IdentifierType, Millis, PurposeName, ServiceName, SubjectToken, Token};
 
 /// The effect of a stored preference at one time. See `Standing` in `watch.proto`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,8 +18,44 @@ pub struct PreferenceEffect {
 }
 
 impl State {
+    /// Returns [`Self::active_records`], and the consents that accounts have given for their
+    /// addresses and numbers (rule 5).
+    pub fn exported_records(&self) -> impl Iterator<Item = StoredPreference> + '_ {
+        self.records.iter_with_lifted().filter_map(|(key, record)| {
+            if record.is_lifted() {
+                return self.consent_from_account(&key, &record);
+            }
+            self.records
+                .get(&key)
+                .is_visible(&record)
+                .then(|| self.resolve_record(&key, &record))?
+        })
+    }
+
+    fn consent_from_account(&self, key: &Key, notice: &Statement) -> Option<StoredPreference> {
+        let web = self.web(key.namespace(), &[self.untyped(key.namespace(), key.token())]);
+        let spoken = web.people[web.named[0]].choices.iter().filter(|one| {
+            one.is_from_account()
+                && one.origin == Origin::Here
+                && self.registry.covers(one.purpose(), notice.purpose())
+        });
+        let consent = spoken.max_by_key(|one| one.at)?.record;
+        Some(StoredPreference {
+            change: Change::OptIn,
+            stated_at: consent.stated_at(),
+            valid_until: consent.valid_until(),
+            inherited: true,
+            ..self.resolve_record(key, notice)?
+        })
+    }
+
+    /// Only links store the identifier type, and without links it affects no decision of a person.
+    fn untyped(&self, namespace: NamespaceId, token: Token) -> SubjectToken {
+        self.extended(namespace, SubjectToken::new(IdentifierType::PHONE, token))
+    }
+
     /// Checks `purposes` for the token of a preference, ignoring overrides and defaults. Returns
-    /// `None` if the preference is not from this state's [`Self::active_records`].
+    /// `None` if the preference is not from this state's [`Self::exported_records`].
     pub fn effect_of(
         &self,
         stored: &StoredPreference,
@@ -27,9 +64,7 @@ impl State {
     ) -> Option<PreferenceEffect> {
         let namespace = self.namespaces.id(&stored.namespace).ok()?;
         let id = self.registry.id(&stored.purpose)?;
-        // Only links store the identifier type, and without links it affects no decision.
-        let token = SubjectToken::new(IdentifierType::PHONE, stored.token);
-        let tokens = [self.extended(namespace, token)];
+        let tokens = [self.untyped(namespace, stored.token)];
         let subject = self.gather(namespace, &tokens);
         let mut effect = PreferenceEffect::default();
         if stored.list.is_some() {
@@ -39,7 +74,7 @@ impl State {
             let opt_outs = records.opt_outs(id, stored.from_signal);
             effect.opted_out_at = opt_outs.map(Statement::last_stated).max();
         }
-        if stored.change == crate::Change::OptIn {
+        if stored.change == Change::OptIn {
             let now = self.evaluation_time(at);
             effect.ended = stored.valid_until.is_some_and(|end| end <= now)
                 || self.registry.outdates(id, stored.revision)

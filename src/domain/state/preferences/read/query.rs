@@ -219,7 +219,7 @@ impl State {
             .filter(|at| *at > stored.stated_at && !stored.from_signal)
     }
 
-    fn resolve_record(&self, key: &Key, record: &Statement) -> Option<StoredPreference> {
+    pub(super) fn resolve_record(&self, key: &Key, record: &Statement) -> Option<StoredPreference> {
         Some(StoredPreference {
             namespace: self.namespaces.name(key.namespace())?.clone(),
             token: key.token(),
@@ -241,13 +241,7 @@ impl State {
     /// Returns the revision of the latest event for any of the subject's tokens, or 0 if there is
     /// none.
     pub fn last_revision_of(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Revision {
-        // A write that names a person does not change their groups.
-        let rules =
-            self.namespaces.id(namespace).ok().and_then(|id| self.namespaces.group_rules(id));
-        let mut tokens = tokens.to_vec();
-        if let Some(rules) = rules {
-            rules.drop_groups(&mut tokens);
-        }
+        let tokens = self.written_tokens(namespace, tokens);
         let last = self.last_revisions(namespace, &tokens).into_iter();
         last.map(|(_, revision)| revision).max().unwrap_or(0)
     }

@@ -18,6 +18,7 @@ impl State {
         tokens: &[SubjectToken],
         revision: Revision,
     ) -> Result<Vec<PurposeName>, Rejection> {
+        let tokens = &self.written_tokens(namespace, tokens);
         let namespace = self.namespaces.id(namespace)?;
         let mut purposes = self.signal_purposes(namespace);
         if tokens.is_empty() {

@@ -1,9 +1,11 @@
 //! Keeps a person's writes from changing their groups.
 
+use std::borrow::Cow;
+
 use crate::state::{State, registry::NamespaceId};
 use crate::{
-    AppendRows, Body, Command, EraseEvidence, ImportChunk, ImportRow, LinkIdentifiers, Rejection,
-    ReportSignal, SetPreference, SubjectToken, TokensByNamespace,
+    AppendRows, Body, Command, EraseEvidence, ImportChunk, ImportRow, LinkIdentifiers, Namespace,
+    Rejection, ReportSignal, SetPreference, SubjectToken, TokensByNamespace,
 };
 
 impl State {
@@ -44,6 +46,21 @@ impl State {
             _ => return None,
         }
         Some(command)
+    }
+
+    /// Returns the tokens of a check that a write with the same identifiers would change.
+    pub fn written_tokens<'t>(
+        &self,
+        namespace: &Namespace,
+        tokens: &'t [SubjectToken],
+    ) -> Cow<'t, [SubjectToken]> {
+        let mut tokens = Cow::Borrowed(tokens);
+        if let Ok(id) = self.namespaces.id(namespace)
+            && let Some(rules) = self.namespaces.group_rules(id)
+        {
+            rules.drop_groups(tokens.to_mut());
+        }
+        tokens
     }
 
     /// Rejects an opt-in that names several groups, because one's admin cannot speak for another.

@@ -172,8 +172,8 @@ impl Script {
             namespace: self.namespace.clone(),
             tokens: self.tokens(&named),
             children: self.children(&named),
-            region: None,
-            may_allow: false,
+            region: self.since(20, 3).then(|| self.region()),
+            may_allow: self.since(20, 2),
         }));
     }
 

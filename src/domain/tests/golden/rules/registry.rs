@@ -57,6 +57,10 @@ impl Script {
                 new.regions.dedup_by_key(|(region, _)| *region);
             }
         }
+        if self.since(20, 8) {
+            new.name = name("marketing.email.news");
+        }
+        new.origin.follows_parent = new.name.parent().is_some() && self.since(20, 2);
         new
     }
 
@@ -133,6 +137,11 @@ impl Script {
         let request_id = self.request_id();
         let mut new = unchanged_settings(self.namespace.clone());
         match self.below(8) {
+            _ if self.since(20, 4) => {
+                new.types =
+                    TypeSettings::parse(&[], &[], &[self.pick(&["u4711", "none"]).to_owned()])
+                        .unwrap();
+            }
             _ if self.since(19, 4) => {
                 let purposes = ["sale", "marketing.email", "sharing"];
                 new.family_purposes =

@@ -327,6 +327,14 @@ impl Records {
         self.select(|_| true).filter_map(|(key, record)| Some((key, *record.active()?)))
     }
 
+    /// Like [`Self::iter`], with the notices that another identifier's choice allows a purpose.
+    pub fn iter_with_lifted(&self) -> impl Iterator<Item = (Key, Statement)> + '_ {
+        self.select(|_| true).filter_map(|(key, record)| match record {
+            Packed::Statement(one) if one.is_lifted() => Some((key, one)),
+            _ => Some((key, *record.active()?)),
+        })
+    }
+
     /// Returns the opt-outs that have a [`Statement::repeated_at`], including entries of lists.
     pub fn repeated(&self) -> impl Iterator<Item = (Key, Statement)> + '_ {
         let with_extra = self.select(|record| record.extra() > 0);
