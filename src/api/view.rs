@@ -92,23 +92,37 @@ impl View {
         })
     }
 
+    /// Reduces a choice about other purposes than the requested ones to the region that it stores.
+    fn without_other_choice(&self, event: Event, registry: &Registry) -> Event {
+        let is_requested = |stated: &PurposeName| {
+            self.requested.iter().any(|one| {
+                registry.is_within(one, stated)
+                    || registry.is_within(stated, one)
+                    || registry.denies_through_relation(stated, one)
+            })
+        };
+        if self.requested.is_empty() || event.affected_purposes().any(is_requested) {
+            return event;
+        }
+        let Event { id, revision, principal, received_at, namespace, tokens, decisions, .. } =
+            event;
+        let bare = Event::cluster_wide(
+            id,
+            revision,
+            principal,
+            received_at,
+            EventKind::Region,
+            Detail::None,
+        );
+        Event { namespace, tokens, decisions, ..bare }
+    }
+
     /// Removes the parts of an event that the caller may not see. References to earlier events are
     /// left unchanged.
     fn redact(&self, mut event: Event, registry: &Registry) -> Event {
         let namespace = event.namespace.clone();
         let namespace = namespace.as_ref();
         let sees = |purpose: &PurposeName| self.sees_purpose(namespace, purpose, registry);
-        if event.region.is_some() && !event.affected_purposes().any(sees) {
-            // The caller may see the effect of the region, but not the choice that has stored it.
-            let Event { id, revision, principal, received_at, .. } = event;
-            let kind = EventKind::Region;
-            event = Event {
-                namespace: event.namespace,
-                tokens: event.tokens,
-                decisions: event.decisions,
-                ..Event::cluster_wide(id, revision, principal, received_at, kind, Detail::None)
-            };
-        }
         let purposes = event.purposes.len();
         event.purposes.retain(|purpose| sees(purpose));
         event.decisions.retain(|(purpose, _)| {
@@ -168,6 +182,9 @@ impl Api {
             self.authority()
                 .with_local_state(State::erased_subjects)
                 .clear_reasons(&mut event, None);
+        }
+        if event.region.is_some() {
+            event = view.without_other_choice(event, &self.authority().registry());
         }
         let namespace = event.namespace.clone();
         let mut hides_origin = false;

@@ -65,6 +65,8 @@ pub struct DefaultOrigin {
     /// Whether the purpose's own defaults were no stricter than those of its parent and its channel
     /// when they were set. A request cannot set it.
     pub is_lenient: bool,
+    /// Whether it is a built-in purpose that follows its parent. A request cannot set it.
+    pub is_built_in: bool,
 }
 
 /// A consent text that was current for the opt-ins in `after + 1..=until`.
@@ -96,7 +98,16 @@ impl Purpose {
         self.origin.follows_parent && self.origin.regions.len() == self.regions.len()
     }
 
-    /// Returns whether a consent to the channel covers the purpose, if it is a topic.
+    /// Returns whether the purpose follows its parent, and has no denial of its own in `region`.
+    pub(crate) fn follows_in(&self, region: Region) -> bool {
+        let is_within = |inner, outer| Atlas::Current.is_within(inner, outer);
+        let overlaps =
+            |own| region == Region::STRICTEST || is_within(own, region) || is_within(region, own);
+        self.origin.follows_parent
+            && !self.own_regions().any(|(own, denies)| denies && overlaps(own))
+    }
+
+    /// Returns whether a consent to the channel covers the purpose everywhere, if it is a topic.
     pub fn is_lenient(&self) -> bool {
         self.origin.is_lenient || self.only_follows()
     }

@@ -44,10 +44,12 @@ impl Region {
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         let text = text.trim().to_ascii_uppercase().replace('_', "-");
         let (country, subdivision) = text.split_once('-').unwrap_or((&text, ""));
-        // Accept the common alias for the United Kingdom and the EU's own code for Greece.
+        // Accept the common alias for the United Kingdom, the EU's own code for Greece, and the
+        // reserved codes of the Canary Islands and of Ceuta and Melilla.
         let country = match country {
             "UK" => "GB",
             "EL" => "GR",
+            "IC" | "EA" => "ES",
             country => country,
         };
         let is_valid_subdivision =
@@ -133,6 +135,7 @@ mod tests {
             ("UK", "GB"),
             ("uk-sct", "GB-SCT"),
             ("EL", "GR"),
+            ("IC", "ES"),
         ] {
             assert_eq!(region(text).as_str(), expected);
             assert_eq!(region(expected), region(text));

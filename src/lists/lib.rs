@@ -56,6 +56,7 @@ pub use self::{
         Conditions, ConsentMapping, Mapping, OtherChannels, RowEffect, Rule, Words,
         parse_condition, words::opt_out_statuses,
     },
+    phones::parse_region,
     question::{Cause, Part, Question, ValueCount, shell_word},
     scrub::{Person, RawRow, RowFormat, ScrubReader, ScrubRow, UncheckedColumn},
     source::{Cancellation, Input},

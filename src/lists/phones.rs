@@ -91,6 +91,12 @@ fn parse_country(text: &str) -> Option<Region> {
     Region::parse(code).ok().filter(|region| region.is_country())
 }
 
+/// Parses a region's code or a country's name. A calling code can stand for several countries.
+pub fn parse_region(text: &str) -> Option<Region> {
+    let is_name = !text.contains(|letter: char| letter.is_ascii_digit());
+    Region::parse(text).ok().or_else(|| is_name.then(|| parse_country(text))?)
+}
+
 /// Maximum length in bytes of a cell that is tried as two numbers without a clear separator.
 const PAIR_BYTES_MAX: usize = 256;
 

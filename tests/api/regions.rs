@@ -141,11 +141,11 @@ async fn watch_of_regional_purpose_receives_stored_regions() {
         "region": "DE"
     });
     send_as(&node, "root", "PATCH", "/v1/default/preferences", &change).await.ok();
-    for (user, second) in [("root", EventKind::OptIn), ("mailer", EventKind::Region)] {
+    for user in ["root", "mailer"] {
         let purposes = vec!["marketing.email".to_owned()];
         let request = with_token(user, WatchRequest { purposes, ..watch_from(1) });
         let mut items = node.watches().watch(request).await.unwrap().into_inner();
-        for (kind, decision) in [(EventKind::Region, "ALLOW"), (second, "DENY")] {
+        for decision in ["ALLOW", "DENY"] {
             let event = loop {
                 match items.message().await.unwrap().unwrap().item {
                     Some(Item::Event(event)) if !event.tokens.is_empty() => break event,
@@ -154,7 +154,7 @@ async fn watch_of_regional_purpose_receives_stored_regions() {
             };
             let listed = event.decisions.iter().find(|one| one.purpose == "marketing.email");
             assert!(listed.unwrap().decision().as_str_name().ends_with(decision));
-            assert_eq!(event.kind(), kind);
+            assert_eq!(event.kind(), EventKind::Region);
             assert!(user == "root" || !format!("{event:?}").contains("analytics"), "{event:?}");
         }
     }

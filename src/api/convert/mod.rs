@@ -85,7 +85,7 @@ pub fn purpose(message: v1::Purpose) -> Result<Purpose, Failure> {
     let origin = DefaultOrigin {
         follows_parent,
         regions: inherited.collect::<Result<_, _>>()?,
-        is_lenient: false,
+        ..DefaultOrigin::default()
     };
     Ok(Purpose {
         name,

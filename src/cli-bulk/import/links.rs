@@ -14,7 +14,7 @@ use refrain_cli_client::{
 };
 use refrain_client::{Error, Written};
 use refrain_domain::{Region, escaped};
-use refrain_lists::{Line, Mapping, Remark, Table, TableError, shell_word};
+use refrain_lists::{Line, Mapping, Remark, Table, TableError, parse_region, shell_word};
 use refrain_proto::v1::{BatchWriteItem, LinkIdentifiersRequest, identifier::Form};
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ use crate::{
 /// Maximum number of notes of each kind in the JSON summary.
 const MAX_JSON_NOTES: usize = 100;
 
-const INVALID_REGION: &str = "the region must be a code such as DE, US-CA or EU, and not a name";
+const INVALID_REGION: &str = "unknown region; use a code such as DE, US-CA or EU";
 
 #[derive(Debug, Args)]
 #[command(mut_group("TableArgs", require_file), mut_arg("region", accept_any_region))]
@@ -50,7 +50,8 @@ pub struct LinkFileArgs {
     #[arg(long, value_name = "FILE", requires = "file", conflicts_with = "SubjectArgs")]
     mapping: Option<PathBuf>,
 
-    /// Column with the region to store for each row, as a code such as DE or US-CA
+    /// Column with the region to store for each row, as a code such as DE or US-CA, or as the
+    /// country's English name
     ///
     /// A row with a region needs only one identifier. An empty cell stores nothing.
     #[arg(long, value_name = "NAME", requires = "file", conflicts_with = "SubjectArgs")]
@@ -127,7 +128,7 @@ impl LinkFileArgs {
         }
         let mut receiver = spawn_reader(table, move |table| {
             let cell = table.cells().get(column?)?.trim();
-            (!cell.is_empty()).then(|| Region::parse(cell).or(Err(INVALID_REGION)))
+            (!cell.is_empty()).then(|| parse_region(cell).ok_or(INVALID_REGION))
         });
         let mut end = Some(TableError::Unreadable(io::ErrorKind::UnexpectedEof.into()));
         let lines = stream::poll_fn(|context| {

@@ -203,7 +203,7 @@ impl ImportArgs {
             self.check_answered(table.channel_question().into_iter().collect())
                 .map_err(|failure| failure.advise("nothing was imported"))?;
         }
-        report.group_rules = groups::of_mixed_list(table.mapping(), session).await?;
+
         let saved = table.saved_mapping();
         bar.reset_eta();
         if self.dry_run {
@@ -220,7 +220,8 @@ impl ImportArgs {
             totals.add(record);
             report.add_step(record.rejected_rows());
         }
-        let header = self.header(&plan.import_id);
+        let column_types = table.mapping().column_types();
+        let header = ImportHeader { column_types, ..self.header(&plan.import_id) };
         // Show the progress bar only now, so that the notes above are not printed on the same line
         // as the bar.
         bar.set_draw_target(ProgressDrawTarget::stderr());
@@ -290,6 +291,7 @@ impl ImportArgs {
             namespace: String::new(),
             schema_version: self.schema_version,
             list: self.list(),
+            column_types: Vec::new(),
         }
     }
 

@@ -70,12 +70,10 @@ impl<'a> Question<'a> {
     /// Returns the statements with which a group denies. Before its type became a group, members
     /// could write to it. Their opt-ins revoke only their opt-outs.
     fn vetoes(self, group: Id) -> impl Iterator<Item = &'a Choice> {
-        let is_members =
-            |one: &Choice| one.record.companions().is_some() && !one.record.is_anonymous();
         let own = self.own_denials(group).filter(|one| one.kind != ChoiceKind::OptIn);
         own.chain(self.opt_outs(group)).filter(move |denial| {
-            let is_open = denial.origin == Origin::Here && is_members(denial);
-            !self.revoking(group, denial).any(|opt_in| is_open || !is_members(opt_in))
+            let is_open = denial.origin == Origin::Here && denial.names_person();
+            !self.revoking(group, denial).any(|opt_in| is_open || !opt_in.names_person())
         })
     }
 

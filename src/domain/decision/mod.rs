@@ -10,8 +10,11 @@ pub use denials::Denial;
 pub use people::{Author, Choice, ChoiceKind, Id, Identifier, Kind, Origin, People, Role};
 
 use crate::registry::PurposeId;
-use crate::{EventId, IdentifierType, Millis, Registry};
+use crate::{EventId, IdentifierType, Millis, Region, Registry};
 use denials::Question;
+
+/// Some of a person's regions. [`Region::STRICTEST`] stands for an unknown one.
+pub type Regions = smallvec::SmallVec<Region, 2>;
 
 /// Some identifiers that are checked together.
 #[derive(Clone, Copy)]
@@ -44,12 +47,12 @@ impl Finding<'_> {
 }
 
 impl<'a> Check<'a> {
-    /// Decides a purpose that is not essential. `suspended_by` returns the override that suspends a
-    /// denial.
+    /// Decides a purpose that is not essential. `denying` returns the person's regions in which the
+    /// default is DENY, and `suspended_by` the override that suspends a denial.
     pub fn decide(
         self,
         purpose: PurposeId,
-        denies_by_default: &dyn Fn() -> bool,
+        denying: &dyn Fn() -> Regions,
         suspended_by: &dyn Fn(&Denial<'_>) -> Option<EventId>,
     ) -> Finding<'a> {
         let mut overridden = Vec::new();
@@ -73,15 +76,16 @@ impl<'a> Check<'a> {
 
         // An override gives no consent, and the opt-out has ended any earlier one.
         let is_overridden = |id: Id| overridden.iter().any(|(denied, _)| *denied == id);
-        let consent = |id: Id, is_required: bool| {
-            if is_overridden(id) { None } else { self.consent(id, purpose, is_required) }
+        let consent = |id: Id, denying: &[Region]| {
+            if is_overridden(id) { None } else { self.consent(id, purpose, denying) }
         };
-        let is_required = denies_by_default();
+        let denying = denying();
+        let is_required = !denying.is_empty();
         let has_only_groups = self.named.iter().all(|id| self.is_group(*id));
         let mut lacking = self.named.first().copied().filter(|_| is_required && has_only_groups);
         let mut opted_in: Option<(Id, &Choice)> = None;
         for id in self.identifiers(purpose) {
-            if let Some(own) = consent(id, is_required) {
+            if let Some(own) = consent(id, &denying) {
                 if opted_in.is_none_or(|(_, found)| found.record.recency() < own.record.recency()) {
                     opted_in = Some((id, own));
                 }
@@ -90,14 +94,14 @@ impl<'a> Check<'a> {
             let mut unconfirmed = self.people[id].choices_of(ChoiceKind::Unconfirmed);
             let unconfirmed = unconfirmed.find(|one| self.registry.covers(one.purpose(), purpose));
             if let Some(unconfirmed) = unconfirmed
-                && consent(id, false).is_none()
+                && consent(id, &[]).is_none()
                 && (is_overridden(id)
-                    || !self.is_covered_by_addresses(id, purpose, &|id| consent(id, false)))
+                    || !self.is_covered_by_addresses(id, purpose, &|id| consent(id, &[])))
             {
                 return Finding::Unconfirmed(id, unconfirmed);
             }
             if is_required
-                && (is_overridden(id) || !self.is_covered(id, purpose, &|id| consent(id, true)))
+                && (is_overridden(id) || !self.is_covered(id, purpose, &|id| consent(id, &denying)))
             {
                 lacking = lacking.or(Some(id));
             }
@@ -170,16 +174,19 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// Returns an identifier's newest valid opt-in. If the default is DENY, an opt-in to an
-    /// ancestor must [cover](Registry::covered_since) the purpose.
-    pub fn consent(self, id: Id, purpose: PurposeId, is_required: bool) -> Option<&'a Choice> {
+    /// Returns an identifier's newest valid opt-in. In each region whose default is DENY, an opt-in
+    /// to an ancestor must [cover](Registry::covered_since) the purpose.
+    pub fn consent(self, id: Id, purpose: PurposeId, denying: &[Region]) -> Option<&'a Choice> {
         let opt_ins = self.people[id].choices_of(ChoiceKind::OptIn);
         let valid = opt_ins
             .filter(|one| self.is_own_consent(id, one, purpose) && self.is_valid(one, purpose));
         let covering = valid.filter(|opt_in| {
             let is_newer = |(revision, at)| opt_in.record.revision() > revision && opt_in.at >= at;
-            !is_required
-                || self.registry.covered_since(opt_in.purpose(), purpose).is_some_and(is_newer)
+            denying.iter().all(|region| {
+                self.registry
+                    .covered_since(opt_in.purpose(), purpose, *region)
+                    .is_some_and(is_newer)
+            })
         });
         covering.max_by_key(|one| one.record.recency())
     }

@@ -144,6 +144,11 @@ impl Choice {
         self.record.is_shared_erasure()
     }
 
+    /// Returns whether the record shows that its request named a person too.
+    pub fn names_person(&self) -> bool {
+        self.record.companions().is_some() && !self.record.is_anonymous()
+    }
+
     pub fn is_from_account(&self) -> bool {
         matches!(self.author, Author::Account(_))
     }

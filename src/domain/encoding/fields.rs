@@ -57,19 +57,22 @@ messages! {
 /// The default value is omitted, so that a purpose from before feature level 20 keeps its bytes.
 impl Stored<Option<leaf::DefaultOrigin>> for DefaultOrigin {
     fn store(&self) -> Option<leaf::DefaultOrigin> {
-        let Self { follows_parent, ref regions, is_lenient } = *self;
         (*self != Self::default()).then(|| leaf::DefaultOrigin {
-            follows_parent,
-            regions: regions.store(),
-            is_lenient,
+            follows_parent: self.follows_parent,
+            regions: self.regions.store(),
+            is_lenient: self.is_lenient,
+            is_built_in: self.is_built_in,
         })
     }
 
     fn load(stored: &Option<leaf::DefaultOrigin>) -> Result<Self, DecodeError> {
-        let Some(leaf::DefaultOrigin { follows_parent, ref regions, is_lenient }) = *stored else {
-            return Ok(Self::default());
-        };
-        Ok(Self { follows_parent, regions: Stored::load(regions)?, is_lenient })
+        let Some(stored) = stored else { return Ok(Self::default()) };
+        Ok(Self {
+            follows_parent: stored.follows_parent,
+            regions: Stored::load(&stored.regions)?,
+            is_lenient: stored.is_lenient,
+            is_built_in: stored.is_built_in,
+        })
     }
 }
 

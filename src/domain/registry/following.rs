@@ -2,46 +2,52 @@
 
 use std::collections::BTreeMap;
 
-use super::{PurposeId, Registry};
+use super::{PurposeId, Registered, Registry};
 use crate::purpose::{Purpose, default_purposes};
-use crate::{Millis, PurposeName, Rejection, Revision, limits};
-
-/// The `since` and `since_at` of a purpose that is older than every consent.
-const FROM_THE_START: (Revision, Millis) = (1, Millis(0));
+use crate::{Millis, PurposeName, Region, Rejection, Revision, limits};
 
 impl Registry {
     /// Returns the revision and the time after which an opt-in covers a descendant that denies by
-    /// default, or `None` if it never does.
+    /// default in `region`, or `None` if it never does.
     pub(crate) fn covered_since(
         &self,
         opted_in: PurposeId,
         id: PurposeId,
+        region: Region,
     ) -> Option<(Revision, Millis)> {
-        if id == opted_in {
-            return Some((0, Millis(0)));
+        let mut since = (0, Millis(0));
+        for step in self.path(id).take_while(|step| *step != opted_in) {
+            let Registered { purpose, parent } = self.registered(step)?;
+            if !purpose.consent_text.is_empty() {
+                return None;
+            }
+            if !self.is_included(purpose, *parent, purpose.follows_in(region)) {
+                since = (since.0.max(purpose.since), since.1.max(purpose.since_at));
+            }
         }
-        let entry = self.registered(id).filter(|entry| entry.purpose.consent_text.is_empty())?;
-        let (own, parent) = (self.since(id), self.covered_since(opted_in, entry.parent)?);
-        let is_included = entry.purpose.is_lenient() && self.is_topic(id);
-        Some(match (entry.purpose.only_follows(), is_included) {
-            (true, true) => parent,
-            (true, false) => parent.max(own),
-            (false, true) => parent.min(own),
-            (false, false) => own,
-        })
+        Some(since)
     }
 
-    /// Returns each ancestor whose opt-ins cover a purpose that denies by default, and the revision
-    /// after which they do.
-    pub fn covering(&self, name: &PurposeName) -> impl Iterator<Item = (PurposeName, Revision)> {
+    /// Returns each ancestor whose opt-ins cover a purpose that denies by default in `region`, and
+    /// the revision after which they do.
+    pub fn covering(
+        &self,
+        name: &PurposeName,
+        region: Option<Region>,
+    ) -> impl Iterator<Item = (PurposeName, Revision)> {
+        let region = region.unwrap_or(Region::STRICTEST);
         self.id(name).into_iter().flat_map(move |id| {
-            let ancestors = self.path(id).skip(1);
-            ancestors.filter_map(move |one| Some((self.name(one)?, self.covered_since(one, id)?.0)))
+            self.path(id).skip(1).filter_map(move |ancestor| {
+                Some((self.name(ancestor)?, self.covered_since(ancestor, id, region)?.0))
+            })
         })
     }
 
-    fn is_topic(&self, id: PurposeId) -> bool {
-        self.registered(id).is_some_and(|entry| self.deciding_type(entry.parent).is_some())
+    /// Returns whether a consent that covers the parent covers a purpose too, whatever its date.
+    /// `follows` is whether the purpose has its parent's default in the person's region.
+    fn is_included(&self, purpose: &Purpose, parent: PurposeId, follows: bool) -> bool {
+        follows && purpose.origin.is_built_in
+            || (follows || purpose.origin.is_lenient) && self.deciding_type(parent).is_some()
     }
 
     /// Returns the purposes with which the own defaults of a child of `parent` are compared: the
@@ -71,9 +77,8 @@ impl Registry {
     /// Updates a purpose whose own defaults have just been set or removed.
     pub(super) fn compare_defaults(&self, put: &mut Purpose) -> Result<(), Rejection> {
         put.origin.is_lenient = self.is_lenient_below(self.parent_of(&put.name)?, put);
-        if put.only_follows() && self.id(&put.name).is_some_and(|id| self.is_built_in(id)) {
-            (put.since, put.since_at) = FROM_THE_START;
-        }
+        put.origin.is_built_in =
+            put.origin.follows_parent && self.id(&put.name).is_some_and(|id| self.is_built_in(id));
         Ok(())
     }
 
@@ -82,12 +87,22 @@ impl Registry {
     }
 
     /// Returns whether replacing a purpose with `put` lets earlier consents allow more.
-    pub(super) fn extends_consents(&self, put: &Purpose) -> bool {
-        let Some((id, current)) = self.id(&put.name).zip(self.get(&put.name)) else { return false };
-        let denies = |one| self.purpose(one).is_some_and(|one| !one.essential && one.denies(None));
-        (put.since < current.since
-            || put.is_lenient() && !current.is_lenient() && self.is_topic(id))
-            && self.ids().any(|one| self.covers(id, one) && denies(one))
+    pub(super) fn extends_consents(&self, put: &Purpose) -> Result<bool, Rejection> {
+        let Some(current) = self.get(&put.name).or_else(|| self.removed(&put.name)) else {
+            return Ok(false);
+        };
+        let parent = self.parent_of(&put.name)?;
+        let gains = |follows: &dyn Fn(&Purpose) -> bool| {
+            self.is_included(put, parent, follows(put))
+                && !self.is_included(current, parent, follows(current))
+        };
+        let mut regions =
+            current.own_regions().map(|(region, _)| region).chain([Region::STRICTEST]);
+        let denies = |one: &Purpose| !one.essential && one.denies(None);
+        Ok((gains(&|one| one.origin.follows_parent)
+            || regions.any(|region| gains(&|one| one.follows_in(region))))
+            && (denies(current)
+                || self.purposes().any(|one| one.name.is_within(&put.name) && denies(one))))
     }
 
     /// Returns the descendants whose defaults change with `put`, parents first.
@@ -118,7 +133,7 @@ impl Registry {
             let parent = self.purpose(entry.parent).filter(|parent| !parent.essential)?;
             if next.schema_version == 1 && !next.denies(None) && self.is_built_in(id) {
                 next.follow(parent);
-                (next.since, next.since_at) = FROM_THE_START;
+                next.origin.is_built_in = true;
             } else {
                 // The defaults above it may have changed since it was compared with them.
                 let is_comparable = |above: &Purpose| above.since <= next.since;

@@ -35,10 +35,12 @@ impl PurposePlan {
     /// Relates the purpose's defaults to those of its ancestors and descendants.
     pub(crate) fn relate_defaults(&mut self, registry: &Registry) -> Result<(), Rejection> {
         let current = registry.get(&self.purpose.name);
-        if current.is_none_or(|current| !has_same_meaning(current, &self.purpose)) {
+        if current.is_none_or(|current| {
+            !has_same_meaning(current, &self.purpose) || current.origin != self.purpose.origin
+        }) {
             registry.compare_defaults(&mut self.purpose)?;
         }
-        self.revives_consents |= registry.extends_consents(&self.purpose);
+        self.revives_consents |= registry.extends_consents(&self.purpose)?;
         self.followers = registry.followers_of(&self.purpose)?;
         let allows_more =
             |next: &Purpose| registry.get(&next.name).is_some_and(|old| next.allows_more_than(old));
@@ -90,6 +92,7 @@ impl Registry {
             ..put.clone()
         };
         put.origin.is_lenient = current.is_some_and(|current| current.origin.is_lenient);
+        put.origin.is_built_in = current.is_some_and(|current| current.origin.is_built_in);
         self.complete_defaults(&mut put)?;
         let put = &put;
         let plan = self.plan_resolved(put, at, atlas)?;
@@ -168,10 +171,10 @@ impl Registry {
             also_denied_by,
             consent_text,
             deciding_type,
+            origin,
             // Compared by `has_same_meaning`.
             default_deny: _,
             regions: _,
-            origin: _,
             schema_version: _,
             since: _,
             since_at: _,
@@ -197,6 +200,7 @@ impl Registry {
         }
         let same_meaning = has_same_meaning(current, put);
         if same_meaning
+            && current.origin == *origin
             && current.consent_text == *consent_text
             && current.description == *description
             && current.deciding_type == *deciding_type
@@ -291,8 +295,8 @@ impl Registry {
 }
 
 fn has_same_meaning(current: &Purpose, put: &Purpose) -> bool {
-    (current.default_deny, current.essential, &current.regions, &current.origin)
-        == (put.default_deny, put.essential, &put.regions, &put.origin)
+    (current.default_deny, current.essential, &current.regions)
+        == (put.default_deny, put.essential, &put.regions)
 }
 
 /// Returns the new value of `consent_since` after applying `put` at `revision`. Setting a consent

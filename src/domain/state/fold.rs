@@ -51,7 +51,7 @@ impl State {
             }
             (EventKind::Repeated, Detail::None) => self.fold_repeated(event)?,
             (EventKind::TimeReset, Detail::None) => self.fold_time_reset(event),
-            (EventKind::Region, Detail::None) => self.fold_region(event)?,
+            (EventKind::Region, Detail::None) => self.fold_region_alone(event)?,
             (EventKind::Linked, Detail::Linked(persons)) => self.fold_linked(event, persons)?,
             (EventKind::Unlinked, Detail::Unlinked(tokens)) => self.fold_unlinked(event, tokens)?,
             (EventKind::ImportUndone, Detail::None) => self.fold_undone(event)?,

@@ -31,6 +31,8 @@ use refrain_base::limits::{MAX_MAPPING_BYTES, MAX_MAPPING_ENTRIES, MAX_PURPOSES_
 use refrain_domain::{Region, escaped};
 use serde::{Deserialize, Deserializer, de::Error as _};
 
+use crate::columns::ColumnKind;
+
 #[cfg(test)]
 pub use self::exports::EXPORTS;
 pub use self::{
@@ -139,6 +141,17 @@ pub fn check_entries(count: usize, kind: &str) -> Result<(), TableError> {
 }
 
 impl Mapping {
+    /// Returns the distinct kinds of the identifier columns, if there are several.
+    pub fn column_types(&self) -> Vec<String> {
+        let mut kinds: Vec<_> = self.columns.values().cloned().collect();
+        kinds.retain(|kind| {
+            !matches!(ColumnKind::parse(kind), ColumnKind::Purposes | ColumnKind::Ignored)
+        });
+        kinds.sort_unstable();
+        kinds.dedup();
+        if kinds.len() > 1 { kinds } else { Vec::new() }
+    }
+
     pub fn parse(text: &str) -> Result<Self, String> {
         if text.len() > MAX_MAPPING_BYTES {
             return Err(format!("it is larger than {} MiB", MAX_MAPPING_BYTES >> 20));

@@ -14,7 +14,7 @@ const CONFIRM: (&str, &str) = ("Confirm", "Yes");
 pub async fn visit(ctx: &mut PageContext, text: &str, body: Body) -> Result<Response, Failure> {
     let mut opt_in = ctx.web.verify_confirmation_link(text)?;
     ctx.namespace = opt_in.namespace.to_string();
-    let purposes = ctx.list(&ctx.web.describe_purposes(&opt_in.opt_in));
+    let mut purposes = ctx.list(&ctx.web.describe_purposes(&opt_in.opt_in));
     if !ctx.is_post() {
         let content = html! {
             (purposes)
@@ -35,6 +35,7 @@ pub async fn visit(ctx: &mut PageContext, text: &str, body: Body) -> Result<Resp
         let topics = Topics::read(ctx, &requested).await?;
         if topics.digest() == ctx.form.get("shown") {
             opt_in.opt_in.extend(topics.offered);
+            purposes = ctx.list(&ctx.web.describe_purposes(&opt_in.opt_in));
             opt_in.region = None;
             statement = topics.statement;
         }

@@ -84,6 +84,8 @@ pub(super) struct Import<'a> {
     list: ListName,
     /// Whether the import is a complete export of its list.
     pub is_complete: bool,
+    /// Whether the list has a column for people, so that no row is about a group.
+    is_of_people: bool,
     /// Row number of the first entry in `rows`.
     first_row: u64,
     /// Buffered rows that have not been written yet.
@@ -116,7 +118,10 @@ impl<'a> Import<'a> {
         let deadline = call.deadline.long_call_step();
         let converter = api.authorized_converter(call, Permission::Import, &namespace, deadline);
         let converter = converter.await?;
+        let is_of_people =
+            header.column_types.iter().any(|name| !converter.settings.types.is_group(name));
         Ok(Self {
+            is_of_people,
             list,
             api,
             call,
@@ -232,7 +237,18 @@ impl<'a> Import<'a> {
                 self.converter = self.api.local_converter(&self.namespace);
             }
             let number = self.first_row + self.rows.len() as u64;
-            let row = convert_row(&self.converter, row, is_bounce).await;
+            let types = &self.converter.settings.types;
+            let is_group = |one: &v1::Identifier| types.is_group(&one.r#type);
+            let row = if self.is_of_people
+                && !row.identifiers.is_empty()
+                && row.identifiers.iter().all(is_group)
+            {
+                let why = "the row names a group but no valid person, and would opt out every \
+                           member; import groups from a list that has no column for people";
+                Err(Rejection::IdentifierInvalid { why })
+            } else {
+                convert_row(&self.converter, row, is_bounce).await
+            };
             let row = row.unwrap_or_else(|rejection| {
                 self.rejected.push((number, rejection));
                 ImportRow::Refused

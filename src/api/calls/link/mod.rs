@@ -168,7 +168,11 @@ impl Api {
         identifiers: &[Identifier],
     ) -> Vec<IdentifierWarning> {
         let (settings, service) = (self.authority().token_settings(namespace), ServiceName::none());
-        self.review(&settings, &service).add(identifiers, Access::Write).warnings()
+        let mut warnings =
+            self.review(&settings, &service).add(identifiers, Access::Write).warnings();
+        // Creating a link changes nothing.
+        warnings.retain(|warning| warning.reason != "GROUP_UNCHANGED");
+        warnings
     }
 
     pub async fn create_page_link(

@@ -35,6 +35,7 @@ impl Api {
         let requirement = Requirement::over(Permission::Audit, Some(&namespace));
         let found = self.read_with_deadline(&call, deadline, requirement, |state, _| {
             let tokens = self.tokens_at(state, &namespace, &identifiers)?;
+            let tokens = state.written_tokens(&namespace, &tokens);
             check_namespace(state, &namespace)?;
             let (person_tokens, _) = resolve_tokens(state, &namespace, &tokens, true)?;
             let violations =

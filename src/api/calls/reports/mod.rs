@@ -122,7 +122,7 @@ impl Api {
             }
             slot.busy_for(started_at.elapsed());
         }
-        let (evaluated, more) = self.evaluate_reports(call, reports, slot, deadline).await?;
+        let (mut evaluated, more) = self.evaluate_reports(call, reports, slot, deadline).await?;
         rejected.extend(more);
         let response = build_response(&evaluated, rejected);
         // The probe namespace contains only synthetic test traffic, so do not record its
@@ -134,6 +134,10 @@ impl Api {
             self.authority()
                 .report_violations(&call.caller, requirements(), report, deadline)
                 .await?;
+            // A retained report must not record a membership.
+            for (_, report, _) in &mut evaluated {
+                converter.settings.types.drop_groups(&mut report.tokens);
+            }
             let verdicts = evaluated.iter().map(|(_, report, verdict)| (report, *verdict));
             self.authority().retain_reports(&call.caller, verdicts);
         }

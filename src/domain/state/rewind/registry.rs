@@ -1,7 +1,7 @@
 //! Point-in-time restore of purposes, namespaces and schema floors. Only the restrictive part of
 //! each change is replayed.
 
-use std::iter;
+use std::{collections::BTreeSet, iter};
 
 use crate::{
     change::{FamilyPurposes, NamespaceSettings, Parent},
@@ -90,6 +90,14 @@ impl State {
                  point, so a number without a country code could refer to two different people",
             );
         }
+        let groups = |of: &[IdentifierType]| of.iter().cloned().collect::<BTreeSet<_>>();
+        let current_groups = groups(current.types.groups.as_deref().unwrap_or_default());
+        if later.types.groups.as_deref().is_some_and(|new| groups(new) != current_groups) {
+            return conflict(
+                "the namespace's group types changed after the restore point, and each setting \
+                 allows checks that the other denies; choose a later restore point",
+            );
+        }
         let mut linked_types = later.linked_types.clone();
         linked_types.retain(|name| !current.linked_types.contains(name));
         if !linked_types.is_empty() {
@@ -115,7 +123,6 @@ impl State {
             types: crate::TypeSettings {
                 declared: declared.filter(|list| !list.is_empty()),
                 aliases: (!added.is_empty()).then_some(aliases),
-                // Declaring a group can allow, and so can removing one.
                 groups: None,
             },
             family_purposes: FamilyPurposes(family),
@@ -209,7 +216,10 @@ impl State {
         if both_follow {
             // The parent has been tightened in the same way.
             stricter.origin.regions = stricter.regions.iter().map(|(region, _)| *region).collect();
-        } else if is_tightened || is_redefined {
+        } else if is_tightened
+            || is_redefined
+            || later.denies(None) && later.origin != current.origin
+        {
             let is_lenient = current.is_lenient() && later.is_lenient();
             stricter.origin = DefaultOrigin { is_lenient, ..DefaultOrigin::default() };
         }

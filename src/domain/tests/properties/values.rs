@@ -113,6 +113,7 @@ pub(super) fn purposes() -> impl Strategy<Value = Purpose> {
                         .map(|(region, _)| *region)
                         .collect(),
                     is_lenient: since % 7 == 1,
+                    is_built_in: since % 11 == 1,
                 },
                 regions,
                 consent_text,

@@ -328,7 +328,8 @@ impl Batches {
 
 async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, UploadError> {
     let (web, form) = (upload.visitor.web.clone(), &upload.form);
-    let header = ImportHeader {
+    let mut header = ImportHeader {
+        column_types: Vec::new(),
         import_id: web.request_id("")?.to_string(),
         namespace: upload.namespace.to_string(),
         schema_version: upload.visitor.schema_version().await?,
@@ -353,6 +354,7 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
         batches.advance(ImportOptOutsResponse::default())
     });
     let mut batches = batches.await?;
+    header.column_types = batches.table.mapping().column_types();
     let mut gates_pending = false;
     while !batches.rows.is_empty() {
         upload.progress(batches.sent, Some(batches.summary.rows));

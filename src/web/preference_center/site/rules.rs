@@ -54,8 +54,9 @@ impl Rules<'_> {
             aliases.extend(former.map(|alias| (alias.to_string(), *name)));
             let denied_by = registry.related(&purpose.name).map(PurposeName::as_str);
             let denied_by = denied_by.filter(|other| relevant.contains_key(other));
-            let covering =
-                registry.covering(&purpose.name).map(|(name, since)| (name.to_string(), since));
+            let covering = registry
+                .covering(&purpose.name, self.region)
+                .map(|(name, since)| (name.to_string(), since));
             let mut rule = json!({
                 "essential": purpose.essential,
                 "covered_since": covering.collect::<BTreeMap<_, _>>(),

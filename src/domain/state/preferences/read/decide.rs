@@ -253,8 +253,8 @@ impl Evaluation<'_> {
 
     /// Applies the rules to a check of some of a web's identifiers.
     pub(crate) fn find<'a>(&self, web: &Web, check: Check<'a>) -> Finding<'a> {
-        let denies_by_default = || self.default_in(web, check).denies;
-        match check.decide(self.id, &denies_by_default, &|denial| self.suspended_by(web, denial)) {
+        let denying = || self.default_in(web, check).denying;
+        match check.decide(self.id, &denying, &|denial| self.suspended_by(web, denial)) {
             finding if web.is_truncated && !finding.denies() => {
                 Finding::DefaultDeny(check.named[0])
             }

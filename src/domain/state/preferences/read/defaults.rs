@@ -1,17 +1,23 @@
 //! Selects the default of a check from the regions that are known for the person.
 
 use super::decide::Evaluation;
-use crate::decision::{Check, Id, Identifier, Role};
+use crate::decision::{Check, Id, Identifier, Regions, Role};
 use crate::state::preferences::{Key, Web};
 use crate::state::{State, registry::NamespaceId};
 use crate::{Region, SubjectToken};
 
 /// The default of a check.
-#[derive(Clone, Copy)]
 pub(crate) struct CheckDefault {
-    pub denies: bool,
-    /// The region that has selected it, if any.
-    pub region: Option<Region>,
+    /// The person's regions in which it is DENY.
+    pub denying: Regions,
+    /// A known region in which a regional default is ALLOW.
+    pub allowing: Option<Region>,
+}
+
+impl CheckDefault {
+    pub fn denies(&self) -> bool {
+        !self.denying.is_empty()
+    }
 }
 
 impl State {
@@ -47,18 +53,23 @@ impl Evaluation<'_> {
         is_complete: impl FnOnce() -> bool,
     ) -> CheckDefault {
         let Self { state, purpose, query, .. } = *self;
-        if purpose.regions.is_empty() {
-            return CheckDefault { denies: purpose.default_deny, region: None };
-        }
-        let mut allowing = None;
-        for region in query.region.into_iter().chain(stored) {
-            if state.denies_in(purpose, Some(region)) {
-                return CheckDefault { denies: true, region: Some(region) };
+        let mut default = CheckDefault { denying: Regions::new(), allowing: None };
+        if !purpose.regions.is_empty() {
+            for region in query.region.into_iter().chain(stored) {
+                if state.denies_in(purpose, Some(region)) {
+                    default.denying.push(region);
+                } else {
+                    default.allowing = default.allowing.or(Some(region));
+                }
             }
-            allowing = allowing.or(Some(region));
         }
-        let is_unknown = allowing.is_none() || query.region.is_none() && !is_complete();
-        let denies = is_unknown && purpose.denies(None);
-        CheckDefault { denies, region: allowing.filter(|_| !denies) }
+        let is_unknown = || {
+            default.denying.is_empty() && default.allowing.is_none()
+                || query.region.is_none() && !is_complete()
+        };
+        if purpose.denies(None) && is_unknown() {
+            default.denying.push(Region::STRICTEST);
+        }
+        default
     }
 }

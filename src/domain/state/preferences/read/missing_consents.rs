@@ -25,12 +25,13 @@ impl State {
         let purposes = self.registry.purposes().filter(|one| !one.essential && wanted(&one.name));
         let missing = purposes.filter(|purpose| {
             let Some(id) = self.registry.id(&purpose.name) else { return false };
-            let has_consent = |one: Id| check.consent(one, id, true).is_some();
+            let has_consent =
+                |one: Id| check.consent(one, id, &[self.region_of(&web, one)]).is_some();
             let lacks = |one: &Id| check.is_address(*one, id) && !has_consent(*one);
             web.named.iter().any(lacks)
-                && own
-                    .iter()
-                    .any(|one| has_consent(*one) && purpose.denies(self.region_of(&web, *one)))
+                && own.iter().any(|one| {
+                    has_consent(*one) && purpose.denies(Some(self.region_of(&web, *one)))
+                })
                 && check.denials(id).iter().all(|denial| denial.choice.kind == ChoiceKind::Bounce)
         });
         Ok(missing
@@ -39,8 +40,9 @@ impl State {
             .collect())
     }
 
-    pub(super) fn region_of(&self, web: &Web, id: Id) -> Option<Region> {
+    /// Returns an identifier's stored region, or else the strictest.
+    pub(super) fn region_of(&self, web: &Web, id: Id) -> Region {
         let mut keys = web.spellings_of(id).map(|one| Key::new(web.namespace, one.subject.token));
-        keys.find_map(|key| self.records.region(&key))
+        keys.find_map(|key| self.records.region(&key)).unwrap_or(Region::STRICTEST)
     }
 }

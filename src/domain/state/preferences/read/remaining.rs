@@ -61,8 +61,10 @@ impl State {
                 .peekable();
             let allows = |named: Vec<Id>| {
                 let check = Check { named: &named, ..check };
-                let is_required = || purpose.denies(self.region_of(&web, named[named.len() - 1]));
-                !check.decide(id, &is_required, &|_| None).denies()
+                let region = self.region_of(&web, named[named.len() - 1]);
+                let denying =
+                    || purpose.denies(Some(region)).then_some(region).into_iter().collect();
+                !check.decide(id, &denying, &|_| None).denies()
             };
             Some(RemainingOptOut {
                 purpose: purpose.name.to_string(),

@@ -2,12 +2,12 @@
 
 use refrain_proto::persisted::UsageSection;
 
-use super::record::Key;
+use super::record::{Key, Statement, StatementKind};
 use super::records::Records;
 use super::region_row::{ROW_BYTES, from_row, row};
 use crate::state::State;
 use crate::state::snapshot::batches;
-use crate::{encoding::DecodeError, event::Event, rejection::Rejection};
+use crate::{Event, Feature, Millis, Rejection, encoding::DecodeError, registry::PurposeId};
 
 impl Records {
     pub fn region_sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
@@ -30,6 +30,21 @@ impl State {
             }
         }
         Ok(())
+    }
+
+    /// Like [`Self::fold_region`], for an event that writes no statement. It leaves a tombstone, so
+    /// that it is part of each token's history.
+    pub fn fold_region_alone(&mut self, event: &Event) -> Result<(), Rejection> {
+        if let Some(namespace) = &event.namespace
+            && self.supports(Feature::LinkedRegions)
+        {
+            let (id, kind) = (self.namespaces.id(namespace)?, StatementKind::Outranked);
+            let trace = Statement::new(PurposeId::ROOT, kind, event.id, event.revision, Millis(0));
+            for token in &event.tokens {
+                self.records.put(Key::new(id, token.subject.token), trace);
+            }
+        }
+        self.fold_region(event)
     }
 
     /// Restores regions from a snapshot. Missing regions are detected later by the state hash.

@@ -101,7 +101,7 @@ impl State {
         if self.supports(Feature::LatestWish) {
             let web = self.web(consent.namespace, tokens);
             let check = web.check(self, &web.named, self.log_time);
-            return check.consent(web.named[0], consent.purpose, false).is_some()
+            return check.consent(web.named[0], consent.purpose, &[]).is_some()
                 && check.direct_denials(consent.purpose).is_empty();
         }
         let merged = self.merge_records(consent.namespace, tokens);

@@ -11,7 +11,7 @@ use crate::{
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
     feature::Feature,
-    identifier_types::{BUILT_IN, TypeRules, TypeSettings},
+    identifier_types::{BUILT_IN, TypeSettings},
     limits,
     names::{Namespace, PurposeName},
     outcome::Reply,
@@ -104,7 +104,7 @@ impl State {
             ask_again_after_days,
             parent,
             phone_country,
-            types: TypeSettings { declared, aliases, groups },
+            types: TypeSettings { declared, aliases, groups: _ },
             family_purposes,
             devices_inherit,
         } = settings;
@@ -137,19 +137,7 @@ impl State {
         let same_types = aliases.len() == current.aliases.len()
             && declared.len() == current.declared.len()
             && declared.iter().all(|name| current.declared.contains(name));
-        if groups.is_some() {
-            self.require(Feature::Groups)?;
-        }
-        // An alias or a parent can also change which types are groups.
-        let mut next = Arc::unwrap_or_clone(Arc::clone(&current));
-        next.aliases.clone_from(aliases);
-        next.groups.clone_from(groups.as_ref().unwrap_or(&current.groups));
-        let same_list = next.groups.len() == current.groups.len()
-            && next.groups.iter().all(|name| current.groups.contains(name));
-        let inherited_types = parent.and_then(|parent| namespaces.types(parent)).cloned();
-        let next = TypeRules::new(Some(Arc::new(next)), inherited_types, false);
-        let other_groups =
-            !same_list || next.group_names() != namespaces.type_rules(id, false).group_names();
+        let other_groups = self.changes_groups(id, &settings.types, parent)?;
         Ok(
             if fewer_signals
                 || family == SettingsEffect::Widening

@@ -17,9 +17,10 @@ use crate::{
     encoding::{DecodeError, Stored, encode},
     event::{Detail, Event},
     feature::Feature,
-    identifier_types::{NamespaceTypes, TypeLabel, TypeRules, hashed_type},
+    identifier_types::{NamespaceTypes, TypeLabel, TypeRules, TypeSettings, hashed_type},
     names::IdentifierType,
     outcome::CommandOutcome,
+    rejection::Rejection,
     state::{JournalScan, State, apply::Apply, snapshot::rule_sections},
     token::TokenRole,
 };
@@ -95,6 +96,37 @@ impl Namespaces {
 impl State {
     pub fn type_backfill(&self) -> JournalScan {
         self.type_backfill
+    }
+
+    /// Returns whether new settings and a new parent change which types are groups. Rejects a group
+    /// that only a child has, because a person's write in a relative would change it.
+    pub(super) fn changes_groups(
+        &self,
+        id: NamespaceId,
+        new: &TypeSettings,
+        parent: Option<NamespaceId>,
+    ) -> Result<bool, Rejection> {
+        if new.groups.is_some() {
+            self.require(Feature::Groups)?;
+        }
+        let namespaces = &self.namespaces;
+        let table = |id| namespaces.types(id).cloned().unwrap_or_default();
+        let (current, mut next) = (table(id), Arc::unwrap_or_clone(table(id)));
+        next.aliases = new.aliases.clone().unwrap_or(next.aliases);
+        next.groups = new.groups.clone().unwrap_or(next.groups);
+        let is_within = |inner: &NamespaceTypes, outer: &NamespaceTypes| {
+            inner.groups.iter().all(|name| outer.groups.contains(name))
+        };
+        if parent.is_some_and(|parent| !is_within(&next, &table(parent)))
+            || namespaces.children(id).any(|(child, _)| !is_within(&table(child), &next))
+        {
+            let why = "a child can list only the group types that its parent has; declare them in \
+                       the parent, from which all children inherit them";
+            return Err(Rejection::NamespaceSettingsInvalid { why });
+        }
+        let is_same = is_within(&next, &current) && is_within(&current, &next);
+        let next = TypeRules::new(Some(Arc::new(next)), parent.map(table), false);
+        Ok(!is_same || next.group_names() != namespaces.type_rules(id, false).group_names())
     }
 
     pub(super) fn knows_all_types(&self) -> bool {

@@ -117,6 +117,27 @@ fn consent_survives_a_stricter_default_of_its_purpose() {
     );
 }
 
+#[test]
+fn own_default_ends_earlier_consents_only_where_it_is_stricter() {
+    let mut cluster = StateHarness::new();
+    cluster.put(follower(NEWS, &[])).unwrap();
+    for (number, region) in [(1, "DE"), (2, "CA")] {
+        let set = cluster.preference(Change::OptIn, &[number], &["marketing"]);
+        cluster
+            .send(Body::SetPreference(SetPreference { region: Region::parse(region).ok(), ..set }))
+            .unwrap();
+    }
+    cluster.put(denied_in("marketing", &["EU"])).unwrap();
+    cluster.put(follower(NEWS, &[("CA", true)])).unwrap();
+    cluster.put(follower("marketing.phone", &[("CA", true)])).unwrap();
+    cluster.put(purpose("marketing.sms")).unwrap();
+    let reasons = |number| {
+        [NEWS, "marketing.phone", "marketing.sms"].map(|one| cluster.reason(&[number], one))
+    };
+    assert_eq!(reasons(1), [Reason::OptedIn; 3]);
+    assert_eq!(reasons(2), [Reason::DefaultDeny, Reason::DefaultDeny, Reason::OptedIn]);
+}
+
 fn cluster_before_raise() -> StateHarness {
     let mut cluster = StateHarness::at_level(19);
     cluster.opt_in(&[1], &[EMAIL]).unwrap();

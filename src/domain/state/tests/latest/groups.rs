@@ -110,3 +110,25 @@ fn opt_in_cannot_name_two_groups() {
     let set = family.request(OptIn, "solo", "workspace=acme org=holding");
     assert_eq!(rejection_reason(&family.send(Body::SetPreference(set))), "IDENTIFIER_INVALID");
 }
+
+#[test]
+fn child_cannot_have_a_group_that_its_parent_lacks() {
+    let mut family = Family::new();
+    family.declare("solo", &["workspace"]);
+    let declared =
+        NamespaceSettings { types: types(&[], &["workspace"]), ..unchanged_settings(ns("a")) };
+    let joined =
+        NamespaceSettings { parent: Parent::parse("co").ok(), ..unchanged_settings(ns("solo")) };
+    for settings in [declared, joined] {
+        let reply = family.0.propose("ada", ProposedChange::Settings(settings));
+        assert_eq!(rejection_reason(&reply), "NAMESPACE_SETTINGS_INVALID");
+    }
+}
+
+#[test]
+fn restore_to_before_a_declaration_fails() {
+    let mut family = Family::new();
+    let until = family.0.events.len();
+    family.declare("solo", &["workspace"]);
+    assert_eq!(rewound(&family.0, until).err().unwrap().reason(), "NAMESPACE_SETTINGS_INVALID");
+}

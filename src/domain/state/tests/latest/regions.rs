@@ -50,11 +50,15 @@ fn region_that_allows_is_rejected_with_its_link_unless_permitted() {
 }
 
 #[test]
-fn region_event_lists_the_decisions_that_depend_on_it() {
+fn region_event_is_in_the_history_with_its_decisions() {
     let mut family = Family::with_consent_in_eu();
     family.locate("ada@", "US", true).unwrap();
     let event = family.0.events.last().unwrap();
     assert_eq!(event.kind, EventKind::Region);
+    assert_eq!(
+        family.0.state.last_revision_of(&ns("solo"), &family.tokens("solo", "ada@")),
+        event.revision
+    );
     assert!(event.decisions.contains(&(name(EMAIL), Decision::Allow)), "{event:?}");
 }
 

@@ -109,7 +109,7 @@ impl Evaluation<'_> {
         if let Some(denial) = self.enforced_denial(tokens, view) {
             return Finding::Denied(denial);
         }
-        let default_denies = self.default_for(tokens).denies;
+        let default_denies = self.default_for(tokens).denies();
         // An override removes the opt-out but gives no consent, so an unconfirmed opt-in or a
         // default of DENY still applies.
         let suspended_by = self.override_in_use(&tokens[0], view);

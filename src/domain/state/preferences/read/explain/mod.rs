@@ -105,7 +105,7 @@ impl Subject<'_> {
         let groups = groups.filter_map(|id| self.position(*id)).collect();
         let mut explanation = Explanation { groups, ..Explanation::default() };
         let default_rule = |explanation: &mut Explanation| {
-            evaluation.default_rule(evaluation.default_in(web, check), self.audience, explanation)
+            evaluation.default_rule(&evaluation.default_in(web, check), self.audience, explanation)
         };
         let (rule, id, choice) = match finding {
             Finding::Denied(denial) => {
@@ -163,7 +163,7 @@ impl Subject<'_> {
             !check.is_group(*id)
                 && evaluation.find(web, Check { named: from_ref(id), ..check }).denies()
         };
-        let consent = |id: Id| Some((id, check.consent(id, purpose, false)?));
+        let consent = |id: Id| Some((id, check.consent(id, purpose, &[])?));
         let mut address = web.named.iter().copied().filter(|id| check.is_address(*id, purpose));
         let has_opted_out = |id: &Id| {
             let mut own = web.people[*id].choices_of(ChoiceKind::OptOut);
@@ -221,12 +221,14 @@ impl Evaluation<'_> {
     /// Returns the rule behind a default, and sets the region for a regional one.
     pub(crate) fn default_rule(
         &self,
-        CheckDefault { denies, region }: CheckDefault,
+        default: &CheckDefault,
         audience: Audience<'_>,
         explanation: &mut Explanation,
     ) -> Rule {
         let Self { query, purpose, .. } = *self;
-        let region = region.filter(|one| *one != Region::STRICTEST);
+        let denies = default.denies();
+        let known = default.denying.iter().copied().find(|one| *one != Region::STRICTEST);
+        let region = if denies { known } else { default.allowing };
         let visibility = (audience.visibility)(query.namespace, &purpose.name);
         if region == query.region || visibility == Visibility::History {
             explanation.region = region.map_or_default(|one| one.to_string());

@@ -3,7 +3,7 @@
 use refrain_proto::v1::{self, StatementKind as Shown};
 
 use super::{Subject, Visibility};
-use crate::decision::{Author, Choice, ChoiceKind, Denial, Finding, Id, Kind, Origin};
+use crate::decision::{Author, Choice, ChoiceKind, Denial, Finding, Id, Kind, Origin, Role};
 use crate::registry::PurposeId;
 use crate::state::preferences::people::web::Trust;
 use crate::state::preferences::read::decide::Evaluation;
@@ -68,7 +68,10 @@ impl Subject<'_> {
             });
             let choices = web.people[holder].choices.iter().copied();
             for choice in choices.chain(pending).chain(self.opt_ins_of_relatives(holder)) {
+                // A member's opt-in from before the type became a group is not this person's.
+                let is_members = web.people[holder].role == Role::Group && choice.names_person();
                 if matches!(choice.kind, ChoiceKind::OptIn | ChoiceKind::Unconfirmed)
+                    && !is_members
                     && state.registry.covers(choice.purpose(), purpose)
                     && deciding.is_none_or(|one| one.event_id() != choice.record.event_id())
                 {

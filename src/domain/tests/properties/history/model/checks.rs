@@ -120,14 +120,16 @@ impl<'a> Evaluation<'a> {
 
     /// The second half of rule 6. An `overridden` identifier neither has nor gets a consent.
     fn reason_without_denials(&self, overridden: &[Token], region: Option<Region>) -> Reason {
-        let is_required = self.denies_by_default(region);
-        let consenting = |must_cover: bool| {
-            let counts = |one| !must_cover || self.view.model.covers(one, self.purpose);
+        let denying = self.denying_regions(region);
+        let is_required = !denying.is_empty();
+        let consenting = |regions: &[Region]| {
+            let counts =
+                |one| regions.iter().all(|at| self.view.model.covers(one, self.purpose, *at));
             let mut tokens = self.tokens.clone();
             tokens.retain(|token| !overridden.contains(token) && self.consents(*token).any(counts));
             tokens
         };
-        let (willing, consenting) = (consenting(false), consenting(is_required));
+        let (willing, consenting) = (consenting(&[]), consenting(&denying));
         let mut reason = match (overridden, &consenting[..]) {
             _ if is_required && self.tokens.is_empty() => Reason::DefaultDeny,
             ([], []) => Reason::DefaultAllow,

@@ -9,9 +9,9 @@ const FOLLOWS: Defaults = Defaults { denies: None, denies_in_eu: false };
 #[derive(Clone, Copy)]
 pub struct Definition {
     own: Defaults,
-    /// The time at which the own defaults last changed.
+    /// The time at which a step for this purpose last changed its defaults.
     since: u64,
-    /// Whether they were then stricter than the parent's.
+    /// Whether its own were stricter than the parent's when they were set.
     was_stricter: bool,
 }
 
@@ -27,13 +27,24 @@ impl Model {
     }
 
     pub(super) fn set_defaults(&mut self, purpose: Purpose, own: Defaults) {
-        if own != self.definition(purpose).own {
-            self.defaults.insert(purpose, Definition { own, since: self.now, was_stricter: false });
+        let (before, values) = (self.definition(purpose), self.values(purpose));
+        if own != before.own {
+            self.defaults.insert(purpose, Definition { own, ..before });
+            let since = if self.values(purpose) == values { before.since } else { self.now };
             let was_stricter = [Region::Germany, Region::Texas].into_iter().any(|region| {
                 self.denies(purpose, region) && !self.denies(purpose.parent().unwrap(), region)
             });
-            self.defaults.insert(purpose, Definition { own, since: self.now, was_stricter });
+            self.defaults.insert(purpose, Definition { own, since, was_stricter });
         }
+    }
+
+    /// Returns whether a purpose's global default is DENY, and whether it has an entry for the EU.
+    fn values(&self, purpose: Purpose) -> (bool, bool) {
+        let own = self.definition(purpose).own;
+        let (denies, has_entry) = own
+            .denies
+            .map_or_else(|| self.values(purpose.parent().unwrap()), |denies| (denies, false));
+        (denies, has_entry || own.denies_in_eu)
     }
 
     fn denies(&self, purpose: Purpose, region: Region) -> bool {
@@ -42,19 +53,16 @@ impl Model {
             || own.denies.unwrap_or_else(|| self.denies(purpose.parent().unwrap(), region))
     }
 
-    /// Returns whether a consent covers a purpose that denies by default.
-    pub(super) fn covers(&self, consent: &Statement, purpose: Purpose) -> bool {
+    /// Returns whether a consent covers a purpose that denies by default in a region.
+    pub(super) fn covers(&self, consent: &Statement, purpose: Purpose, region: Region) -> bool {
         if consent.purpose == purpose {
             return true;
         }
         let Definition { own, since, was_stricter } = self.definition(purpose);
-        let covers_parent = self.covers(consent, purpose.parent().unwrap_or(consent.purpose));
         // Every purpose that follows its parent is built in or a topic.
-        if own == FOLLOWS {
-            covers_parent
-        } else {
-            consent.at >= since || purpose == Purpose::News && !was_stricter && covers_parent
-        }
+        let follows = own.denies.is_none() && !(own.denies_in_eu && region != Region::Texas);
+        (follows || purpose == Purpose::News && !was_stricter || consent.at >= since)
+            && self.covers(consent, purpose.parent().unwrap(), region)
     }
 
     /// Texts are denied by default, except in Texas.
@@ -71,8 +79,8 @@ impl Model {
 }
 
 impl Evaluation<'_> {
-    /// "Regional defaults": the strictest known region applies, or the strictest of all.
-    pub(super) fn denies_by_default(&self, region: Option<Region>) -> bool {
+    /// "Regional defaults": returns the regions that the person may be in, and that deny.
+    pub(super) fn denying_regions(&self, region: Option<Region>) -> Vec<Region> {
         let (view, model) = (self.view, self.view.model);
         let stored = |token: &Token| model.regions.get(&Token { space: view.space, ..*token });
         let mut personal = self.tokens.clone();
@@ -90,6 +98,7 @@ impl Evaluation<'_> {
         if !is_known {
             regions.extend([Region::Germany, Region::Texas]);
         }
-        regions.into_iter().any(|region| model.denies(self.purpose, region))
+        regions.retain(|region| model.denies(self.purpose, *region));
+        regions
     }
 }

@@ -135,7 +135,7 @@ impl Explainer<'_> {
             Finding::Overridden(_) => Rule::Override,
             Finding::OptedIn(_) => Rule::Consent,
             Finding::DefaultDeny | Finding::DefaultAllow => {
-                evaluation.default_rule(evaluation.default_for(tokens), self.audience, explanation)
+                evaluation.default_rule(&evaluation.default_for(tokens), self.audience, explanation)
             }
         }
     }
