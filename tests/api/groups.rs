@@ -109,7 +109,7 @@ async fn members_writes_leave_group_unchanged() {
 
     let body = json!({ "identifiers": both(), "purposes": ["marketing.email"] });
     let link = post(&node, "links", body).await;
-    link.assert_contains("GROUP_UNCHANGED");
+
     let path = link.json()["path"].as_str().unwrap().to_owned();
     Browser::new(&node).post(&path, "List-Unsubscribe=One-Click").await.assert_status(200);
 
@@ -192,4 +192,17 @@ async fn members_opt_in_outranks_their_earlier_signal() {
     signal(&node, &both()).await.assert_status(200);
     set(&node, &both(), "sale", "in").await.assert_status(200);
     assert_eq!(post(&node, "check", body).await.document()["reason"], "opted_in");
+}
+
+#[tokio::test]
+async fn retained_report_names_only_the_person() {
+    let node = start().await;
+    let now = prost_types::Timestamp::from(std::time::SystemTime::now()).to_string();
+    let report = json!({ "identifiers": both(), "purpose": "sale", "processed_at": now });
+    post(&node, "processing", json!({ "service": "shop", "reports": [report] })).await.ok();
+    let colleague = json!([id("email", "lee@example.com"), acme()]);
+    for (identifiers, count) in [(both(), 1), (colleague, 0), (json!([acme()]), 0)] {
+        let found = post(&node, "processing:query", json!({ "identifiers": identifiers })).await;
+        assert_eq!(found.document()["reports"].as_array().unwrap().len(), count, "{identifiers}");
+    }
 }

@@ -491,7 +491,8 @@ async fn confirmation_offers_only_plain_topics_left_before_the_sign_up() {
     assert_eq!(page.reason(&topic("news")).await, Reason::OptedOut);
 
     assert_eq!(page.press("Confirm=Yes").await, 200);
-    assert!(!page.response.body.contains("Every Friday."));
+    let (agreed, _) = page.response.body.split_once("These stay off").unwrap();
+    assert!(agreed.contains("Every Friday.") && !agreed.contains("<form"), "{agreed}");
     assert_eq!(page.reason(&topic("news")).await, Reason::OptedIn);
     for name in ["later", "repeated", "secret", "partners", "lottery"] {
         assert_eq!(page.reason(&topic(name)).await, Reason::OptedOut, "{name}");

@@ -204,6 +204,7 @@ impl ImportArgs {
                 .map_err(|failure| failure.advise("nothing was imported"))?;
         }
 
+        report.group_rules = groups::of_mixed_list(table.mapping(), session).await?;
         let saved = table.saved_mapping();
         bar.reset_eta();
         if self.dry_run {

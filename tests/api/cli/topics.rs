@@ -53,7 +53,7 @@ async fn link_stores_regions() {
     shell.expect("ada: page-link --email ada@example.com --region DE", 0).await;
 
     let rows = "email,id,Country\nb@example.com,71,us\nc@example.com,,US\nd@example.com,73,\n";
-    shell.write("list.csv", &format!("{rows}e@example.com,74,Canada\n"));
+    shell.write("list.csv", &format!("{rows}e@example.com,74,Canada\nf@example.com,75,+1\n"));
     let link = "identifiers link --file list.csv --column account=id";
     let unused = shell.expect(&format!("ada: {link} --region US"), 0).await;
     assert_contains(&unused, &["--region-column Country"]);
@@ -62,9 +62,9 @@ async fn link_stores_regions() {
     let link = format!("{link} --region-column country");
     assert_contains(&shell.expect(&format!("crm: {link}"), 77).await, &["requires `opt_in`"]);
     let linked = shell.expect(&format!("ada: {link}"), 65).await;
-    assert_contains(&linked, &["line 5: the region must be a code", "stored the region of 2 rows"]);
+    assert_contains(&linked, &["line 6: unknown region", "stored the region of 3 rows"]);
     assert!(!linked.contains("ignored columns"), "{linked}");
-    for (name, status) in [("b", 0), ("c", 0), ("d", 3), ("e", 3)] {
+    for (name, status) in [("b", 0), ("c", 0), ("d", 3), ("e", 0), ("f", 3)] {
         let check = format!("ada: check --email {name}@example.com --purpose marketing.email");
         shell.expect(&check, status).await;
     }

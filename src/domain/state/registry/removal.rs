@@ -6,7 +6,6 @@ use crate::{
     change::ProposedChange,
     command::{RemoveNamespace, RemovePurpose},
     event::{Detail, Event, EventKind},
-    feature::Feature,
     names::{Namespace, PurposeName},
     outcome::Reply,
     purpose::Purpose,
@@ -130,15 +129,10 @@ impl State {
         let mut proposed = self.pending_changes(self.log_time);
         let mut partitions = self.namespaces.partitions(id);
         let linked = !recorded && partitions.any(|partition| self.records.is_occupied(partition));
-        let located = !recorded
-            && !linked
-            && self.supports(Feature::LinkedRegions)
-            && self.records.regions_in(id) > 0;
         let uses = [
             (*name == Namespace::default_namespace(), "it is the default namespace"),
             (recorded, "the namespace contains recorded preferences"),
             (linked, "the namespace contains linked identifiers"),
-            (located, "the namespace contains regions of identifiers"),
             (
                 self.namespaces.is_configured(id),
                 "the namespace has custom settings or child namespaces",

@@ -67,8 +67,7 @@ fn namespace_with_only_a_region_is_not_removed() {
     let mut family = Family::new();
     family.locate("ada@", "US", false).unwrap();
     let remove = RemoveNamespace { request_id: family.0.next_request_id(), namespace: ns("solo") };
-    let rejection = family.send(Body::RemoveNamespace(remove)).unwrap_err();
-    assert!(rejection.to_string().contains("regions"), "{rejection}");
+    assert_eq!(rejection_reason(&family.send(Body::RemoveNamespace(remove))), "STILL_IN_USE");
 }
 
 #[test]

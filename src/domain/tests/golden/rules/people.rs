@@ -229,7 +229,7 @@ impl Script {
             let related: Vec<_> = family.filter(|name| *name != self.namespace).collect();
             (erase.related, erase.children) = (self.tokens_in(&related, &named), Vec::new());
         }
-        let previewed = self.state.erasure_scope(&erase).unwrap().digest();
+        let previewed = self.state.erasure_scope(&erase).map_or(0, |scope| scope.digest());
         erase.scope_digest = if self.one_in(15) { 1 } else { self.pick(&[0, previewed]) };
         self.send_unreliably(Body::ErasePerson(erase));
     }
