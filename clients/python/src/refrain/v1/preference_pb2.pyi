@@ -458,16 +458,18 @@ class ImportEntry(_message.Message):
     def __init__(self, opt_out: _Optional[_Union[ImportRow, _Mapping]] = ..., bounce: _Optional[_Union[ImportRow, _Mapping]] = ...) -> None: ...
 
 class ImportHeader(_message.Message):
-    __slots__ = ("import_id", "namespace", "schema_version", "list")
+    __slots__ = ("import_id", "namespace", "schema_version", "list", "column_types")
     IMPORT_ID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     LIST_FIELD_NUMBER: _ClassVar[int]
+    COLUMN_TYPES_FIELD_NUMBER: _ClassVar[int]
     import_id: str
     namespace: str
     schema_version: int
     list: str
-    def __init__(self, import_id: _Optional[str] = ..., namespace: _Optional[str] = ..., schema_version: _Optional[int] = ..., list: _Optional[str] = ...) -> None: ...
+    column_types: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, import_id: _Optional[str] = ..., namespace: _Optional[str] = ..., schema_version: _Optional[int] = ..., list: _Optional[str] = ..., column_types: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ImportRows(_message.Message):
     __slots__ = ("first_row", "rows")
