@@ -183,7 +183,7 @@ impl Api {
                 .with_local_state(State::erased_subjects)
                 .clear_reasons(&mut event, None);
         }
-        if event.region.is_some() {
+        if event.region.is_some() && event.kind != EventKind::Region {
             event = view.without_other_choice(event, &self.authority().registry());
         }
         let namespace = event.namespace.clone();

@@ -2,8 +2,8 @@
 
 use std::mem::discriminant;
 
-use refrain_domain::escaped;
-use refrain_proto::v1::ImportRow;
+use refrain_domain::{TypeRules, escaped};
+use refrain_proto::v1::{Identifier, ImportRow};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -33,6 +33,12 @@ const ENCLOSED_ROWS: RowError = (
     "ROW_QUOTE_OPEN",
     "the line is part of a quoted field that starts on the previous line and seems to contain \
      other rows, which were not imported; if so, remove the stray quotation marks",
+);
+
+const GROUP_WITHOUT_PERSON: RowError = (
+    "IDENTIFIER_INVALID",
+    "the row names a group but no valid person, and would opt out every member; import groups from \
+     a list that has no column for people",
 );
 
 #[derive(Debug, PartialEq)]
@@ -101,6 +107,8 @@ pub struct Table {
     pub(crate) questions: Vec<Question>,
     /// A survey of the rows read so far, if the list could not be examined in advance.
     stream_survey: Option<Survey>,
+    /// The types of the group columns, if the list also has a column for people.
+    group_types: Vec<String>,
 }
 
 impl Table {
@@ -171,6 +179,7 @@ impl Table {
             cancellation,
             questions: resolved.questions.clone(),
             stream_survey: None,
+            group_types: Vec::new(),
             layout,
             resolved,
         };
@@ -378,11 +387,30 @@ impl Table {
     /// Returns the next non-empty line, or `None` at the end of the input. If questions are open at
     /// that point, fails with them instead.
     pub fn next(&mut self) -> Result<Option<Line>, TableError> {
-        let mut line = self.next_line()?;
-        if let Some(Line::Row(number, row, _)) = &mut line {
-            self.split_extra_channels(*number, row);
+        while let Some(mut line) = self.next_line()? {
+            if let Line::Row(number, row, remarks) = &mut line {
+                let is_group = |one: &Identifier| self.group_types.contains(&one.r#type);
+                if self.group_types.is_empty() || !row.identifiers.iter().all(is_group) {
+                    self.split_extra_channels(*number, row);
+                } else if Remark::is_repeat(remarks) {
+                    // The member's line was repeated for a doubtful value of their group.
+                    continue;
+                } else {
+                    line = Line::Rejected(RejectedRow::new(*number, GROUP_WITHOUT_PERSON));
+                }
+            }
+            return Ok(Some(line));
         }
-        Ok(line)
+        Ok(None)
+    }
+
+    /// Makes a list of people reject the rows that name only their group.
+    pub fn guard_groups(&mut self, types: &TypeRules) {
+        let (groups, people): (Vec<_>, Vec<_>) =
+            self.mapping().column_types().into_iter().partition(|kind| types.is_group(kind));
+        if !people.is_empty() {
+            self.group_types = groups;
+        }
     }
 
     /// Moves each channel that only a column implies, and that may not be registered, to a further

@@ -197,12 +197,16 @@ async fn members_opt_in_outranks_their_earlier_signal() {
 #[tokio::test]
 async fn retained_report_names_only_the_person() {
     let node = start().await;
+    set(&node, &json!([member()]), "sale", "out").await.ok();
     let now = prost_types::Timestamp::from(std::time::SystemTime::now()).to_string();
     let report = json!({ "identifiers": both(), "purpose": "sale", "processed_at": now });
     post(&node, "processing", json!({ "service": "shop", "reports": [report] })).await.ok();
     let colleague = json!([id("email", "lee@example.com"), acme()]);
     for (identifiers, count) in [(both(), 1), (colleague, 0), (json!([acme()]), 0)] {
         let found = post(&node, "processing:query", json!({ "identifiers": identifiers })).await;
-        assert_eq!(found.document()["reports"].as_array().unwrap().len(), count, "{identifiers}");
+        for field in ["reports", "violations"] {
+            let found = found.document()[field].as_array().unwrap().len();
+            assert_eq!(found, count, "{field} of {identifiers}");
+        }
     }
 }

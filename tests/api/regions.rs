@@ -155,6 +155,9 @@ async fn watch_of_regional_purpose_receives_stored_regions() {
             let listed = event.decisions.iter().find(|one| one.purpose == "marketing.email");
             assert!(listed.unwrap().decision().as_str_name().ends_with(decision));
             assert_eq!(event.kind(), EventKind::Region);
+            if (user, decision) == ("root", "ALLOW") {
+                assert_eq!(event.region, "US");
+            }
             assert!(user == "root" || !format!("{event:?}").contains("analytics"), "{event:?}");
         }
     }

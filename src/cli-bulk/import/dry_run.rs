@@ -53,6 +53,7 @@ pub fn read(
 ) -> Result<ImportPreview, TableError> {
     let mut preview =
         ImportPreview { mapping: table.saved_mapping().to_string(), ..ImportPreview::default() };
+    table.guard_groups(types);
     let mut previous = 0;
     loop {
         let line = match table.next() {

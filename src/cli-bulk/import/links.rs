@@ -14,7 +14,9 @@ use refrain_cli_client::{
 };
 use refrain_client::{Error, Written};
 use refrain_domain::{Region, escaped};
-use refrain_lists::{Line, Mapping, Remark, Table, TableError, parse_region, shell_word};
+use refrain_lists::{
+    Line, Mapping, Remark, Table, TableError, columns::is_placeholder, parse_region, shell_word,
+};
 use refrain_proto::v1::{BatchWriteItem, LinkIdentifiersRequest, identifier::Form};
 use serde_json::{Value, json};
 
@@ -122,14 +124,12 @@ impl LinkFileArgs {
         let table = Table::open(input, &mapping).map_err(failure)?;
         let column = self.find_region_column(&table, output)?;
         refuse_recipients(table.mapping(), &mapping)?;
-        let types = groups::type_rules(session).await?;
+        let types = groups::type_rules(table.mapping(), session).await?;
         for kind in table.mapping().columns.values().filter(|kind| types.is_group(kind)) {
             output.note(format_args!("`{kind}` is a group type, so its column is not linked"));
         }
-        let mut receiver = spawn_reader(table, move |table| {
-            let cell = table.cells().get(column?)?.trim();
-            (!cell.is_empty()).then(|| parse_region(cell).ok_or(INVALID_REGION))
-        });
+        let mut receiver =
+            spawn_reader(table, move |table| read_region(table.cells().get(column?)?.trim()));
         let mut end = Some(TableError::Unreadable(io::ErrorKind::UnexpectedEof.into()));
         let lines = stream::poll_fn(|context| {
             receiver.poll_recv(context).map(|read| match read? {
@@ -194,17 +194,20 @@ impl LinkFileArgs {
         let header = table.header();
         let Some(name) = &self.region_column else {
             table.notes().iter().for_each(|note| output.note(note));
-            let is_region = |name: &&String| {
-                let key = name.to_lowercase();
-                (key.contains("country") || key.trim() == "region")
-                    && !table.mapping().columns.contains_key(*name)
-            };
-            if let Some(name) = header.iter().find(is_region) {
+            let unread =
+                || header.iter().filter(|name| !table.mapping().columns.contains_key(*name));
+            // Beside a country, a `region` column has states, whose codes can be those of countries.
+            let country = unread().find(|name| name.to_lowercase().contains("country"));
+            let name = country
+                .or_else(|| unread().find(|name| name.trim().eq_ignore_ascii_case("region")));
+            if let Some(name) = name {
                 let flag = format!("--region-column {}", shell_word(name));
                 warn(
                     output.format,
                     &format!("no region is stored; to store each row's, pass {flag}"),
                 );
+            } else if self.table.region.is_some() {
+                output.note("no region is stored; with --file, --region applies to phone numbers");
             }
             return Ok(None);
         };
@@ -225,6 +228,14 @@ impl LinkFileArgs {
         output.note(format_args!("reading the region from `{name}`"));
         Ok(Some(index))
     }
+}
+
+/// Parses a cell of `--region-column`. Returns `None` for a missing value.
+fn read_region(cell: &str) -> Option<Result<Region, &'static str>> {
+    if cell.eq_ignore_ascii_case("NA") {
+        return Some(Err("`NA` may be a missing value; leave the cell empty, or write Namibia"));
+    }
+    (!is_placeholder(cell)).then(|| parse_region(cell).ok_or(INVALID_REGION))
 }
 
 /// Fails for a recipient's column that was detected rather than chosen.

@@ -190,7 +190,7 @@ impl ImportArgs {
             mapping.region = default_region;
             mapping.is_region_implied = true;
         }
-        let table = Table::open(input, &mapping).map_err(|error| self.list_failure(&error))?;
+        let mut table = Table::open(input, &mapping).map_err(|error| self.list_failure(&error))?;
         for note in table.notes() {
             output.note(note);
         }
@@ -204,7 +204,6 @@ impl ImportArgs {
                 .map_err(|failure| failure.advise("nothing was imported"))?;
         }
 
-        report.group_rules = groups::of_mixed_list(table.mapping(), session).await?;
         let saved = table.saved_mapping();
         bar.reset_eta();
         if self.dry_run {
@@ -212,6 +211,7 @@ impl ImportArgs {
             self.mapping.save(&saved)?;
             return Ok(status);
         }
+        table.guard_groups(&groups::type_rules(table.mapping(), session).await?);
         // `plan` may create the resume file, so call it only after the input's header has been
         // read. This prevents invalid input from leaving a resume file behind.
         let mut plan = self.plan(resume_header, &mapping, session).await?;

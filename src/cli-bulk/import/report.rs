@@ -5,11 +5,9 @@ use std::{fs::File, path::Path};
 
 use refrain_cli_client::{CommandError, escape_formula, exit, pluralize};
 use refrain_client::TaggedRow;
-use refrain_domain::TypeRules;
+
 use refrain_lists::{Line, RejectedRow, Remark, prepare_bounce};
 use serde_json::{Value, json};
-
-use super::groups;
 
 const MAX_PRINTED_ROWS: usize = 20;
 
@@ -68,8 +66,7 @@ pub struct RowReport {
     bounces: u64,
     /// Whether the list's name mentions bounces.
     pub is_named_bounces: bool,
-    /// The namespace's types, if the list may have columns for both people and groups.
-    pub group_rules: Option<TypeRules>,
+
     subscribed: u64,
     /// Rows that depend on the answer to a question.
     held: u64,
@@ -132,9 +129,6 @@ impl RowReport {
     /// Counts a parsed line and records its warnings. Returns the row to import, if any, and
     /// whether to send it as a bounce.
     pub fn record_line(&mut self, line: Line) -> Option<(TaggedRow, bool)> {
-        if self.group_rules.as_ref().is_some_and(|types| groups::is_repeated_group(&line, types)) {
-            return None;
-        }
         let is_repeated = matches!(&line, Line::Row(_, _, remarks) if Remark::is_repeat(remarks));
         self.rows += u64::from(!is_repeated && !matches!(line, Line::Remark(_, Remark::Comment)));
         match line {

@@ -98,7 +98,7 @@ impl ConsentsArgs {
         let (input, job) = args.open(&mut mapping, "", session).await?;
         let purpose = &job.lookup.template.purpose;
         self.check_purpose(purpose, session).await?;
-        let types = groups::type_rules(session).await?;
+        let types = groups::type_rules(&mapping, session).await?;
         if let Some(kind) = mapping.columns.values().find(|kind| types.is_group(kind)) {
             let message = format!("`{kind}` is a group type, and a group gives no consent");
             return Err(CommandError::usage(message).advise("pass --column ignore=NAME instead"));

@@ -70,8 +70,33 @@ async fn link_stores_regions() {
     }
 }
 
-async fn with_workspaces() -> Shell {
+#[tokio::test]
+async fn link_reads_no_country_from_a_missing_value_or_a_state() {
     let shell = Shell::new(ada_and_grace().await);
+    shell.expect("ada: purpose put marketing --default-in EU=deny", 0).await;
+    let rows = "a@example.com,71,BY,N/A\nb@example.com,72,,NA\nc@example.com,73,,Namibia\n";
+    shell.write("list.csv", &format!("email,id,region,country\n{rows}"));
+    let link = "ada: identifiers link --file list.csv --column account=id";
+    assert_contains(&shell.expect(link, 0).await, &["--region-column country"]);
+    let linked = shell.expect(&format!("{link} --region-column country"), 65).await;
+    assert_contains(&linked, &["line 3: `NA` may", "stored the region of 1 row"]);
+    assert!(!linked.contains("line 2"), "{linked}");
+    for (name, status) in [("a", 3), ("b", 3), ("c", 0)] {
+        let check = format!("ada: check --email {name}@example.com --purpose marketing.email");
+        shell.expect(&check, status).await;
+    }
+
+    shell.write("list.csv", "email,id\na@example.com,71\n");
+    let linked = shell.expect(&format!("{link} --region US"), 0).await;
+    assert_contains(&linked, &["no region is stored"]);
+}
+
+async fn with_workspaces() -> Shell {
+    let principals = [("ada", None), ("grace", None), ("brand", Some(&["default"][..]))];
+    let principals = principals.map(|(name, namespaces)| {
+        (name.to_owned(), vec![grant(&Permission::ALL, namespaces, None)])
+    });
+    let shell = Shell::new(with_principals(principals).await);
     let configure = "ada: namespace configure default --group-types workspace";
     assert_contains(&shell.expect(configure, 77).await, &["--propose"]);
     shell.expect(&format!("{configure} --propose"), 0).await;
@@ -114,9 +139,15 @@ async fn list_of_members_is_denied_by_their_group_but_never_changes_it() {
     let linked = run("identifiers link --file list.csv --column account=id --dry-run", 0).await;
     assert!(linked.contains("link 3 rows") && !linked.contains("join"), "{linked}");
     run("migrate consents list.csv --purpose sale --undated", 64).await;
+    let preview = run("import list.csv --purpose sale --dry-run", 65).await;
+    assert_contains(&preview, &["would send 3 of 4", "names a group but no valid person"]);
     let imported = run("import list.csv --purpose sale", 65).await;
     assert_contains(&imported, &["imported 3 of 4", "names a group but no valid person"]);
     assert_eq!(imported.matches("applies only to the person").count(), 1, "{imported}");
+    // Only the node knows the group types if the caller cannot list the namespaces.
+    shell.write("scoped.csv", "email,team\ne@example.com,pine\n,pine\n");
+    let scoped = "brand: import scoped.csv --purpose sale --column workspace=team";
+    assert_contains(&shell.expect(scoped, 65).await, &["group types", "no valid person"]);
     for group in ["pine", "77", "77.0"] {
         shell.expect(&format!("ada: check --id workspace:{group} --purpose sale"), 0).await;
     }

@@ -128,16 +128,18 @@ impl Api {
         // The probe namespace contains only synthetic test traffic, so do not record its
         // violations.
         if !namespace.is_probe() {
+            // Neither a violation nor a retained report may record a membership.
+            for (_, report, _) in &mut evaluated {
+                converter.settings.types.drop_groups(&mut report.tokens);
+            }
+
             let principal = call.caller.principal();
             let violations = aggregate_violations(&namespace, &service, principal, &evaluated);
             let report = (&service, u64::from(response.judged), violations);
             self.authority()
                 .report_violations(&call.caller, requirements(), report, deadline)
                 .await?;
-            // A retained report must not record a membership.
-            for (_, report, _) in &mut evaluated {
-                converter.settings.types.drop_groups(&mut report.tokens);
-            }
+
             let verdicts = evaluated.iter().map(|(_, report, verdict)| (report, *verdict));
             self.authority().retain_reports(&call.caller, verdicts);
         }

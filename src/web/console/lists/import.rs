@@ -155,6 +155,7 @@ fn summarize(
     is_import: bool,
     authorize: impl Fn(&PurposeName) -> Result<(), Failure>,
 ) -> Result<ImportSummary, UploadError> {
+    table.guard_groups(types);
     let columns = html! {
         @for note in table.notes() { p { (with_code_spans(&capitalize(&note))) "." } }
         details { summary { "Mapping" } pre { (table.mapping().to_string()) } }
@@ -340,8 +341,10 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
     };
     form.begin_writing();
     let batches = upload.blocking(move |form| {
+        let mut table = form.open(Table::open, &summary.mapping)?;
+        table.guard_groups(&form.types);
         let batches = Batches {
-            table: form.open(Table::open, &summary.mapping)?,
+            table,
             summary,
             rows: Vec::new(),
             lines: Vec::new(),
