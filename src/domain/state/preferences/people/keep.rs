@@ -40,12 +40,14 @@ impl Standing {
         Self { at: kept.time(), purpose, is_part, is_anonymous: kept.from_parent }
     }
 
-    /// Returns whether this opt-out, which covers the purpose of `kept`, denies whenever that does.
-    fn outlasts(&self, kept: &Source) -> bool {
+    /// Returns whether this opt-out, which covers the purpose of `kept`, makes it needless as a
+    /// replacement for `lost`.
+    fn outlasts(&self, kept: &Source, lost: &Choice) -> bool {
         let kept = Self::of(kept);
         self.at > kept.at
             && (self.is_anonymous || !kept.is_anonymous)
-            && (kept.is_part || !self.is_part && self.purpose == kept.purpose)
+            && (kept.is_part
+                || !self.is_part && [kept.purpose, lost.purpose()].contains(&self.purpose))
     }
 }
 
@@ -105,7 +107,7 @@ impl State {
                     let is_kept = kept.iter().any(|one| {
                         let covers = |id: &PurposeId| self.registry.covers(one.topic.purpose, *id);
                         let is_same = one.time() == lost.at;
-                        covers(&part) && (is_same || Standing::of(one).outlasts(&new))
+                        covers(&part) && (is_same || Standing::of(one).outlasts(&new, lost))
                             || is_same
                                 && is_related(purpose, lost)
                                 && self.registry.also_denied_by(part).iter().any(covers)
@@ -152,7 +154,8 @@ impl State {
                 is_part: one.record.is_part(),
                 is_anonymous: one.author == Author::Anonymous,
             };
-            one.at == lost.at || is_own && one.origin == Origin::Here && standing.outlasts(new)
+            one.at == lost.at
+                || is_own && one.origin == Origin::Here && standing.outlasts(new, lost)
         })
     }
 

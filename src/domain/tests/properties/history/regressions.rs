@@ -4,8 +4,8 @@ use super::cluster::Cluster;
 use super::coverage::Coverage;
 use super::examples::{EXPIRING, PLAIN};
 use super::steps::Action::{
-    AppendIfNew, AskToConfirm, DatedOptOut, Erase, Import, Link, Mark, OptIn, OptOut, OptOutExcept,
-    Signal, Unlink,
+    Append, AppendIfNew, AskToConfirm, DatedOptOut, Erase, Import, Link, Mark, OptIn, OptOut,
+    OptOutExcept, Signal, Unlink,
 };
 use super::steps::Id::{Account, Device, Digits, Email, Loyalty, OtherAccount, Phone, WorkEmail};
 use super::steps::List::Crm;
@@ -468,5 +468,17 @@ fn device_keeps_nothing_whose_copy_the_parent_has_replaced_with_a_newer_kept_opt
         ByValue(Company, vec![Account], OptOut(Mail, None)),
         ByValue(Brand, vec![Loyalty], unlink),
         ByValue(Company, vec![Device], Mark(crate::Mark::Placeholder)),
+    ]);
+}
+
+#[test]
+fn departure_keeps_no_topic_of_an_opt_out_that_a_newer_one_replaces() {
+    assert_matches_model(&[
+        ByToken(Brand, vec![Email], OptIn(All, PLAIN)),
+        ByValue(Company, vec![Email], Append(Crm, Mail, Some(Ago(9)))),
+        ByValue(Brand, vec![Email, Phone], OptIn(Mail, PLAIN)),
+        ByValue(Brand, vec![Email], OptOut(Mail, None)),
+        Detach(Brand),
+        ByValue(Brand, vec![Phone], OptIn(Mail, PLAIN)),
     ]);
 }

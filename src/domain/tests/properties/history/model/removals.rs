@@ -197,7 +197,8 @@ fn lost_opt_outs<'a>(earlier: &'a View, current: &'a View, holder: Token) -> Vec
                     is_parents(earlier, opt_out)
                         && (one.at == copy.at || is_own && one.at > copy.at)
                 } else {
-                    one.at == copy.at || is_own && one.space == copy.space && one.outlasts(&copy)
+                    one.at == copy.at
+                        || is_own && one.space == copy.space && one.outlasts(&copy, opt_out)
                 }
             };
             let covering = kept.iter().filter(|one| one.purpose.covers(purpose));
@@ -210,12 +211,14 @@ fn lost_opt_outs<'a>(earlier: &'a View, current: &'a View, holder: Token) -> Vec
 }
 
 impl Statement {
-    /// Returns whether this opt-out, which covers the purpose of `kept`, denies whenever that does.
-    fn outlasts(&self, kept: &Self) -> bool {
+    /// Returns whether this opt-out, which covers the purpose of `kept`, makes it needless as a
+    /// replacement for `lost`.
+    fn outlasts(&self, kept: &Self, lost: &Self) -> bool {
         self.at > kept.at
             && (self.is_anonymous || !kept.is_anonymous)
             && (kept.kind == Kind::KeptPart
-                || self.kind != Kind::KeptPart && self.purpose == kept.purpose)
+                || self.kind != Kind::KeptPart
+                    && [kept.purpose, lost.purpose].contains(&self.purpose))
     }
 }
 
