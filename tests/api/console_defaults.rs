@@ -130,6 +130,9 @@ async fn group_changes_only_on_its_own_page() {
     let unchanged = ida.post("/console/namespaces", &format!("{settings}&what=save")).await;
     unchanged.assert_contains("Settings saved");
 
+    let question = ida.post("/console/person", "who=71&group_type=workspace&group=w2").await;
+    question.assert_contains(r#"<input type="hidden" name="group" value="w2">"#);
+
     let group = "who=<w1>&type=workspace";
     let page = ida.post("/console/person/opt-out", &format!("{member}&purpose=sale")).await.body;
     assert_contains(&page, &["applies only to the person", "&lt;w1&gt;"]);

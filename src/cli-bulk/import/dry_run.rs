@@ -72,7 +72,7 @@ pub fn read(
             preview.usable += u64::from(std::mem::replace(&mut previous, line) != line);
             if preview.samples.len() < MAX_SAMPLE_ROWS {
                 let purposes = row.purposes.join(", ");
-                preview.samples.push((line, masked_identifiers(&row), purposes));
+                preview.samples.push((line, masked_identifiers(&row, types), purposes));
             }
         }
     }
@@ -128,12 +128,20 @@ pub fn show(preview: &ImportPreview, report: &RowReport, output: &Output) -> Com
 }
 
 /// Formats each of the row's identifiers as its type and masked value.
-fn masked_identifiers(row: &ImportRow) -> Vec<String> {
+fn masked_identifiers(row: &ImportRow, types: &TypeRules) -> Vec<String> {
     let describe = |identifier: &Identifier| match &identifier.form {
         Some(Form::Value(value)) => format!("{} {}", identifier.r#type, masked(value)),
         _ => format!("{} (hashed)", identifier.r#type),
     };
-    row.identifiers.iter().map(describe).collect()
+    let (groups, person): (Vec<_>, Vec<_>) =
+        row.identifiers.iter().partition(|one| types.is_group(&one.r#type));
+    if person.is_empty() {
+        return groups
+            .into_iter()
+            .map(|one| format!("every member of {}", describe(one)))
+            .collect();
+    }
+    person.into_iter().map(describe).collect()
 }
 
 /// Replaces every letter and digit except the first with `*`, leaving punctuation intact.

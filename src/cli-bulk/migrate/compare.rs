@@ -148,7 +148,7 @@ impl Comparison {
         let is_recorded = |one: &&Checked| one.reason == Reason::OptedOut && !one.is_bounce;
         let (agreeing, differing): (Vec<_>, Vec<_>) = row.iter().partition(|one| match status {
             Status::Subscribed => one.is_allowed,
-            Status::OptedOut => is_recorded(one),
+            Status::OptedOut => is_recorded(one) && !one.is_partial,
             Status::Bounced => matches!(one.reason, Reason::OptedOut | Reason::Bounced),
         });
         // A rollback selects the rows by this reason.
@@ -171,8 +171,14 @@ impl Comparison {
             (false, true) => Outcome::Allowed,
             (false, false) => Outcome::Denied,
         };
-        let reason = short_enum_name(first.reason.as_str_name(), "REASON_");
-        Ok(outcome.because(if first.is_bounce { "BOUNCED" } else { reason }, details.join(" ")))
+        let reason = if first.is_bounce {
+            "BOUNCED"
+        } else if is_opted_out && is_recorded(&first) {
+            "PARTIAL_OPT_OUT"
+        } else {
+            short_enum_name(first.reason.as_str_name(), "REASON_")
+        };
+        Ok(outcome.because(reason, details.join(" ")))
     }
 
     /// Returns whether the deciding preference was stated after the export.
@@ -206,6 +212,7 @@ impl Comparison {
             checked.reason = Reason::OptedOut;
             checked.event_id.clone_from(&opt_out.event_id);
             checked.is_bounce = false;
+            checked.is_partial = false;
         }
         Ok(())
     }

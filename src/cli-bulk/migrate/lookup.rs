@@ -23,6 +23,8 @@ pub struct Checked {
     pub event_id: String,
     /// Whether the deciding event is a bounce. Only a comparison looks this up.
     pub is_bounce: bool,
+    /// Whether the denial comes from a descendant of the purpose, such as a topic.
+    pub is_partial: bool,
     pub revision: u64,
 }
 
@@ -82,7 +84,14 @@ impl Lookup {
             let checked = client.check_each(batch.clone(), |result| {
                 decisions.push(match result {
                     Ok((is_allowed, one)) => {
-                        Ok((is_allowed, one.reason(), one.event_id.clone(), one.revision))
+                        let is_partial = !one.refused_part.is_empty();
+                        Ok((
+                            is_allowed,
+                            one.reason(),
+                            one.event_id.clone(),
+                            is_partial,
+                            one.revision,
+                        ))
                     }
                     Err(error) if is_row_error(error.reason()) => Err(error),
                     Err(error) => return Err(error),
@@ -98,15 +107,18 @@ impl Lookup {
             let identifiers = mem::take(&mut row.identifiers).into_iter();
             for ((column, identifier), decision) in identifiers.zip(&mut decisions) {
                 match decision {
-                    Ok((is_allowed, reason, event_id, revision)) => checked.push(Checked {
-                        column,
-                        identifier,
-                        is_allowed,
-                        reason,
-                        event_id,
-                        is_bounce: false,
-                        revision,
-                    }),
+                    Ok((is_allowed, reason, event_id, is_partial, revision)) => {
+                        checked.push(Checked {
+                            column,
+                            identifier,
+                            is_allowed,
+                            reason,
+                            event_id,
+                            is_bounce: false,
+                            is_partial,
+                            revision,
+                        })
+                    }
                     Err(error) => {
                         invalid = Some(Outcome::Rejected.because(error.reason(), error.message()));
                     }

@@ -6,7 +6,7 @@ use refrain_cli_client::{
     non_empty_or, revision, rfc3339, short_enum_name, with, without,
 };
 use refrain_client::{Allowed, Cause, Denied, Error};
-use refrain_formats::labels::describe_reason;
+use refrain_formats::labels::{describe_reason, is_veto};
 use refrain_proto::v1::{CheckRequest, CheckResponse, Decision};
 use serde_json::{Value, json};
 
@@ -64,7 +64,9 @@ async fn explain(check: CheckRequest, session: &Session) -> CommandResult {
     let explanation = response.explanation.unwrap_or_default();
     let check = response.check.unwrap_or_default();
     let allowed = check.decision() == Decision::Allow;
-    let mut lines = as_text(allowed, &check, &purpose, session.output.paint);
+    let cause =
+        if is_veto(&explanation) { "the group opted out" } else { describe_reason(check.reason()) };
+    let mut lines = with_cause(allowed, &check, (&purpose, cause), session.output.paint);
     lines.push(String::new());
     lines.extend(explanation.sentences.iter().cloned());
     let json = with(as_json(allowed, &check), json!({ "explanation": json(&explanation) }));
@@ -95,10 +97,19 @@ pub fn as_text(
     purpose: &str,
     paint: Paint,
 ) -> Vec<String> {
+    with_cause(allowed, response, (purpose, describe_reason(response.reason())), paint)
+}
+
+fn with_cause(
+    allowed: bool,
+    response: &CheckResponse,
+    (purpose, cause): (&str, &str),
+    paint: Paint,
+) -> Vec<String> {
     let verdict = if allowed { paint.text(Good, "ALLOW") } else { paint.text(Bad, "DENY") };
     let reason = short_enum_name(response.reason().as_str_name(), "REASON_");
     let mut lines = vec![
-        format!("{verdict}  {purpose}: {} ({reason})", describe_reason(response.reason())),
+        format!("{verdict}  {purpose}: {cause} ({reason})"),
         paint.field("event", non_empty_or(&response.event_id, "none")),
         paint.field("revision", group_digits(response.revision)),
         paint.field("node time", rfc3339(response.evaluated_at.as_ref())),

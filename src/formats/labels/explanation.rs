@@ -40,7 +40,7 @@ fn is_group(explanation: &Explanation, index: Option<u32>) -> bool {
 }
 
 /// Returns whether a group's opt-out decided the check.
-fn is_veto(explanation: &Explanation) -> bool {
+pub fn is_veto(explanation: &Explanation) -> bool {
     is_group(explanation, explanation.identifier)
         && matches!(explanation.rule(), Rule::OptOut | Rule::DescendantOptOut | Rule::RelatedOptOut)
 }

@@ -10,7 +10,7 @@ use refrain_proto::v1::{
     PurposeRule, Reason, Signal, ViolationKind,
 };
 
-pub use explanation::{ExplainedCheck, identifier_noun};
+pub use explanation::{ExplainedCheck, identifier_noun, is_veto};
 pub use purpose_change::{PurposeWarnings, purpose_warnings};
 pub use registry::{
     as_applied, change_effect, describe_default, describe_identifier, describe_pending,

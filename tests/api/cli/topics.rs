@@ -91,6 +91,20 @@ async fn link_reads_no_country_from_a_missing_value_or_a_state() {
     assert_contains(&linked, &["no region is stored"]);
 }
 
+#[tokio::test]
+async fn comparison_finds_an_unsubscribe_behind_the_opt_out_of_a_topic() {
+    let shell = Shell::new(ada_and_grace().await);
+    let opt_out = "ada: opt-out --email a@example.com --purpose marketing.email";
+    shell.script(&format!("ada: purpose put marketing.email.offers\n {opt_out}.offers")).await;
+    shell.write("list.csv", "email,unsubscribed\na@example.com,t\nb@example.com,f\n");
+    let compare =
+        "ada: migrate compare list.csv --purpose marketing.email --opted-out-if unsubscribed=t";
+    assert_contains(&shell.expect(compare, 2).await, &["1 allowed", "PARTIAL_OPT_OUT"]);
+    shell.expect(opt_out, 0).await;
+    shell.expect(&format!("{opt_out}.offers"), 0).await;
+    shell.expect(compare, 0).await;
+}
+
 async fn with_workspaces() -> Shell {
     let principals = [("ada", None), ("grace", None), ("brand", Some(&["default"][..]))];
     let principals = principals.map(|(name, namespaces)| {
@@ -113,6 +127,7 @@ async fn explanation_and_erasure_name_the_group() {
     shell.expect(&format!("ada: opt-in {member} --purpose sale --evidence form"), 0).await;
     let explained = shell.expect(&format!("ada: check {member} --purpose sale --explain"), 3).await;
     assert_contains(&explained, &["The group opted out", "no member's consent outranks it"]);
+    assert_contains(&explained, &["sale: the group opted out"]);
     assert_contains(&explained, &["`refrain opt-in --id workspace:ID`"]);
     let erased = shell.expect(&format!("ada: erase {member} --yes"), 0).await;
     assert_contains(&erased, &["1 workspace identifier (not erased"]);
@@ -141,6 +156,10 @@ async fn list_of_members_is_denied_by_their_group_but_never_changes_it() {
     run("migrate consents list.csv --purpose sale --undated", 64).await;
     let preview = run("import list.csv --purpose sale --dry-run", 65).await;
     assert_contains(&preview, &["would send 3 of 4", "names a group but no valid person"]);
+    assert!(!preview.contains("workspace p***"), "{preview}");
+    shell.write("teams.csv", "user,team\n71,pine\n");
+    let preview = run("import teams.csv --purpose sale --dry-run", 0).await;
+    assert_contains(&preview, &["every member of workspace p*** would be opted out"]);
     let imported = run("import list.csv --purpose sale", 65).await;
     assert_contains(&imported, &["imported 3 of 4", "names a group but no valid person"]);
     assert_eq!(imported.matches("applies only to the person").count(), 1, "{imported}");

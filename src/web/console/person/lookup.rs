@@ -105,6 +105,12 @@ impl PersonQuery {
             input type="hidden" name="namespace" value=(self.namespace);
             input type="hidden" name="type" value=(self.kind);
             input type="hidden" name="who" value=(self.value);
+            (self.group_inputs())
+        }
+    }
+
+    fn group_inputs(&self) -> Markup {
+        html! {
             @if let Some(group) = &self.group {
                 input type="hidden" name="group_type" value=(group.kind);
                 input type="hidden" name="group" value=(group.value);
@@ -256,6 +262,7 @@ pub fn type_question(person: &PersonQuery) -> Markup {
             form.acts method="post" action=(NAV_ITEM.path) {
                 input type="hidden" name="namespace" value=(person.namespace);
                 input type="hidden" name="who" value=(person.value);
+                (person.group_inputs())
                 @for (kind, caption) in KINDS {
                     @let fits = match kind {
                         "email" => is_token(&person.value),
