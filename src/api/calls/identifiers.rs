@@ -100,9 +100,7 @@ impl Api {
         });
         let (outcome, link, warnings) =
             written.await.map_err(|failure| match (failure, opt_in) {
-                (Failure::Rejected(why), Some(Err(denied))) if why == Rejection::RegionAllows => {
-                    denied.into()
-                }
+                (Failure::Rejected(Rejection::RegionAllows), Some(Err(denied))) => denied.into(),
                 (failure, _) => failure,
             })?;
         let (event_id, revision, joined_accounts) = match outcome {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use refrain_cli_client::{CommandError, Session};
 use refrain_domain::TypeRules;
 use refrain_lists::Mapping;
+use refrain_proto::v1::ListNamespacesResponse;
 
 /// Reads the namespace's group types if a column could have one, as far as the cluster is reachable
 /// and permits it.
@@ -18,7 +19,7 @@ pub async fn type_rules(mapping: &Mapping, session: &Session) -> Result<TypeRule
     let listed = client.namespaces().await.unwrap_or_else(|error| {
         let reason = error.reason();
         session.output.note(format_args!("cannot read the namespace's group types ({reason})"));
-        Default::default()
+        ListNamespacesResponse::default()
     });
     Ok(TypeRules::listed(namespace.unwrap_or("default"), &listed, &[]))
 }

@@ -117,7 +117,7 @@ impl Lookup {
                             is_bounce: false,
                             is_partial,
                             revision,
-                        })
+                        });
                     }
                     Err(error) => {
                         invalid = Some(Outcome::Rejected.because(error.reason(), error.message()));

@@ -221,7 +221,7 @@ pub fn describe_default(purpose: &Purpose) -> String {
     }
     let regions = |is_inherited| -> String {
         let entries = purpose.regions.iter().filter(|one| purpose.inherits(one) == is_inherited);
-        entries.map(|one| format!(", {} in {}", decision(one.deny), one.region)).collect()
+        entries.flat_map(|one| [", ", decision(one.deny), " in ", &one.region]).collect()
     };
     let general = match purpose.default_deny.map(decision) {
         None => "the same as the parent".to_owned(),

@@ -149,7 +149,6 @@ impl State {
             essential,
             schema_version,
             also_denied_by,
-            since,
             former_names,
             consent_text,
             consent_since,
@@ -157,6 +156,7 @@ impl State {
             description: _,
             earlier_texts: _,
             default_deny: _,
+            since: _,
             since_at: _,
             removed: _,
             regions: _,
@@ -206,29 +206,7 @@ impl State {
                 stricter.also_denied_by.push(other);
             }
         }
-        let is_tightened = stricter.allows_more_in(self.atlas(), later);
-        if is_tightened {
-            stricter.tighten_defaults(self.atlas(), later);
-        }
-        let is_redefined =
-            later.denies(None) && (*since == event.revision || later.since_at > current.since_at);
-        let both_follow = current.only_follows() && later.only_follows();
-        if both_follow {
-            // The parent has been tightened in the same way.
-            stricter.origin.regions = stricter.regions.iter().map(|(region, _)| *region).collect();
-        } else if is_tightened
-            || is_redefined
-            || later.denies(None) && later.origin != current.origin
-        {
-            let is_lenient = current.is_lenient() && later.is_lenient();
-            stricter.origin = DefaultOrigin { is_lenient, ..DefaultOrigin::default() };
-        }
-        // Update `since` if the purpose is no longer essential, or if it was redefined and is
-        // denied by default. Earlier opt-ins for its ancestors then no longer cover the purpose.
-        if current.essential || is_redefined || is_tightened && !both_follow {
-            stricter.since = revision;
-            stricter.since_at = event.received_at;
-        }
+        self.tighten_defaults(&mut stricter, (current, later), event);
         if deciding_type.is_some() && *deciding_type != current.deciding_type {
             stricter.deciding_type = Some(IdentifierType::NONE);
         }
@@ -243,5 +221,37 @@ impl State {
             stricter.earlier_texts.retain(|earlier| earlier.text != *consent_text);
         }
         (stricter != *current).then_some(stricter)
+    }
+
+    /// Adds the default denials of `later` to `stricter`, which is derived from `current`.
+    fn tighten_defaults(
+        &self,
+        stricter: &mut Purpose,
+        (current, later): (&Purpose, &Purpose),
+        event: &Event,
+    ) {
+        let is_tightened = stricter.allows_more_in(self.atlas(), later);
+        if is_tightened {
+            stricter.tighten_defaults(self.atlas(), later);
+        }
+        let is_redefined = later.denies(None)
+            && (later.since == event.revision || later.since_at > current.since_at);
+        let both_follow = current.only_follows() && later.only_follows();
+        if both_follow {
+            // The parent has been tightened in the same way.
+            stricter.origin.regions = stricter.regions.iter().map(|(region, _)| *region).collect();
+        } else if is_tightened
+            || is_redefined
+            || later.denies(None) && later.origin != current.origin
+        {
+            let is_lenient = current.is_lenient() && later.is_lenient();
+            stricter.origin = DefaultOrigin { is_lenient, ..DefaultOrigin::default() };
+        }
+        // Update `since` if the purpose is no longer essential, or if it was redefined and is
+        // denied by default. Earlier opt-ins for its ancestors then no longer cover the purpose.
+        if current.essential || is_redefined || is_tightened && !both_follow {
+            stricter.since = self.revision + 1;
+            stricter.since_at = event.received_at;
+        }
     }
 }

@@ -103,28 +103,6 @@ pub fn render(
 ) -> Markup {
     let current = current.filter(|_| !fields.has("adding"));
     let purpose = edited(fields, current.unwrap_or(&Purpose::default()));
-    let can_follow = current.is_none_or(|current| current.name.contains('.'))
-        && visitor
-            .web
-            .authority()
-            .with_local_state(|state| state.supports(Feature::ParentDefaults));
-    let inherited = current.and_then(|current| current.inherited.clone());
-    let inherited = inherited.map(|InheritedDefaults { default_deny, regions }| Purpose {
-        default_deny: Some(default_deny),
-        regions,
-        ..Purpose::default()
-    });
-    let rule = match purpose.default_deny {
-        _ if purpose.essential => "essential",
-        None if can_follow => "parent",
-        Some(false) => "allow",
-        _ => "deny",
-    };
-    let regions = |deny: bool| {
-        let regions = purpose.regions.iter().filter(|entry| entry.deny == deny);
-        let codes: Vec<&str> = regions.map(|entry| entry.region.as_str()).collect();
-        codes.join(", ")
-    };
     let shown = match fields.get("fingerprint") {
         "" => current.map(fingerprint),
         submitted => Some(submitted.to_owned()),
@@ -162,34 +140,7 @@ pub fn render(
                 } @else {
                     input type="hidden" name="adding" value="yes";
                 }
-                fieldset {
-                    legend { "Default for people with no recorded preference" }
-                    @if let Some(inherited) = &inherited {
-                        p { small {
-                            "From the parent: " (labels::describe_default(inherited)) "."
-                            @if inherited.regions.iter().any(|entry| entry.deny) {
-                                " If you select another default, these regional denials become \
-                                 the purpose's own."
-                            }
-                        } }
-                    }
-                    @for (value, text) in RULES.into_iter().skip(usize::from(!can_follow)) {
-                        label.tick {
-                            input type="radio" name="rule" value=(value) checked[value == rule];
-                            (text)
-                        }
-                    }
-                }
-                fieldset {
-                    legend { "Regional defaults" }
-                    p { small { "Exceptions to the default, such as EU, GB, US-CA. The most \
-                        specific region applies, or the strictest default if a person's region is \
-                        unknown." } }
-                    div.row {
-                        label { "Denied in" input name="denied_in" value=(regions(true)); }
-                        label { "Allowed in" input name="allowed_in" value=(regions(false)); }
-                    }
-                }
+                (default_fields(visitor, &purpose, current))
                 label { "Consent text version"
                     small { "A label without spaces, such as 2026-03, for the wording that people \
                         agree to. Replacing it invalidates earlier consents. It cannot be removed."
@@ -211,6 +162,62 @@ pub fn render(
                     }
                 }
                 (changes::buttons(fields, needs_approval && fields.has("rule")))
+            }
+        }
+    }
+}
+
+/// Renders the inputs for the general default and the regional ones.
+fn default_fields(visitor: &Visitor, purpose: &Purpose, current: Option<&Purpose>) -> Markup {
+    let can_follow = current.is_none_or(|current| current.name.contains('.'))
+        && visitor
+            .web
+            .authority()
+            .with_local_state(|state| state.supports(Feature::ParentDefaults));
+    let inherited = current.and_then(|current| current.inherited.clone());
+    let inherited = inherited.map(|InheritedDefaults { default_deny, regions }| Purpose {
+        default_deny: Some(default_deny),
+        regions,
+        ..Purpose::default()
+    });
+    let rule = match purpose.default_deny {
+        _ if purpose.essential => "essential",
+        None if can_follow => "parent",
+        Some(false) => "allow",
+        _ => "deny",
+    };
+    let regions = |deny: bool| {
+        let regions = purpose.regions.iter().filter(|entry| entry.deny == deny);
+        let codes: Vec<&str> = regions.map(|entry| entry.region.as_str()).collect();
+        codes.join(", ")
+    };
+    html! {
+        fieldset {
+            legend { "Default for people with no recorded preference" }
+            @if let Some(inherited) = &inherited {
+                p { small {
+                    "From the parent: " (labels::describe_default(inherited)) "."
+                    @if inherited.regions.iter().any(|entry| entry.deny) {
+                        " If you select another default, these regional denials become \
+                         the purpose's own."
+                    }
+                } }
+            }
+            @for (value, text) in RULES.into_iter().skip(usize::from(!can_follow)) {
+                label.tick {
+                    input type="radio" name="rule" value=(value) checked[value == rule];
+                    (text)
+                }
+            }
+        }
+        fieldset {
+            legend { "Regional defaults" }
+            p { small { "Exceptions to the default, such as EU, GB, US-CA. The most \
+                specific region applies, or the strictest default if a person's region is \
+                unknown." } }
+            div.row {
+                label { "Denied in" input name="denied_in" value=(regions(true)); }
+                label { "Allowed in" input name="allowed_in" value=(regions(false)); }
             }
         }
     }

@@ -101,41 +101,7 @@ impl State {
             self.validate_query(namespace, requested.tokens, schema_version, min_revision)?;
         self.check_parent_tokens(namespace_id, requested.tokens)?;
         let query = &DecisionQuery { tokens, ..*requested };
-        let mut records = Vec::new();
-        let all = self.merge_subject(namespace_id, tokens);
-        for (tokens, merged) in all.identifiers() {
-            let subject = &tokens[0];
-            let key = Key::new(namespace_id, subject.token);
-            let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
-            let mut active: Vec<StoredPreference> =
-                view.own.visible().filter_map(|record| self.resolve_record(&key, record)).collect();
-            let pending = self.records.get(&key).pending();
-            let pending = pending.map(|record| record.with_kind(StatementKind::Unconfirmed));
-            active.extend(pending.filter_map(|record| self.resolve_record(&key, &record)));
-            // A list stores the same records under every token of an identifier, so it is enough to
-            // read the first token that has records.
-            let mut read = HashSet::new();
-            for token in &self.stored_tokens(namespace_id, tokens) {
-                for (list, listed) in self.records_by_partition(namespace_id, *token) {
-                    if list != namespace_id && listed.iter().next().is_some() && read.insert(list) {
-                        let key = Key::new(list, *token);
-                        let listed = listed.visible();
-                        active
-                            .extend(listed.filter_map(|record| self.resolve_record(&key, record)));
-                    }
-                }
-            }
-            active.sort_unstable_by(|a, b| {
-                (&a.purpose, a.from_signal, &a.list, a.revision).cmp(&(
-                    &b.purpose,
-                    b.from_signal,
-                    &b.list,
-                    b.revision,
-                ))
-            });
-            let typed = |preference| (subject.identifier_type.clone(), preference);
-            records.extend(active.into_iter().map(typed));
-        }
+        let records = self.typed_records(namespace_id, query);
         let all = self.gather(namespace_id, tokens);
         let decisions = self.registry.purposes().filter_map(|purpose| {
             let id = self.registry.id(&purpose.name)?;
@@ -198,6 +164,50 @@ impl State {
             revision: self.revision,
             last_revision: self.last_revision_of(namespace, requested.tokens),
         })
+    }
+
+    /// Returns the active and pending records of each identifier, including its list entries.
+    fn typed_records(
+        &self,
+        namespace_id: NamespaceId,
+        query: &DecisionQuery<'_>,
+    ) -> Vec<(IdentifierType, StoredPreference)> {
+        let mut records = Vec::new();
+        let all = self.merge_subject(namespace_id, query.tokens);
+        for (tokens, merged) in all.identifiers() {
+            let subject = &tokens[0];
+            let key = Key::new(namespace_id, subject.token);
+            let view = self.identifier_view(namespace_id, tokens, merged, query.at);
+            let mut active: Vec<StoredPreference> =
+                view.own.visible().filter_map(|record| self.resolve_record(&key, record)).collect();
+            let pending = self.records.get(&key).pending();
+            let pending = pending.map(|record| record.with_kind(StatementKind::Unconfirmed));
+            active.extend(pending.filter_map(|record| self.resolve_record(&key, &record)));
+            // A list stores the same records under every token of an identifier, so it is enough to
+            // read the first token that has records.
+            let mut read = HashSet::new();
+            for token in &self.stored_tokens(namespace_id, tokens) {
+                for (list, listed) in self.records_by_partition(namespace_id, *token) {
+                    if list != namespace_id && listed.iter().next().is_some() && read.insert(list) {
+                        let key = Key::new(list, *token);
+                        let listed = listed.visible();
+                        active
+                            .extend(listed.filter_map(|record| self.resolve_record(&key, record)));
+                    }
+                }
+            }
+            active.sort_unstable_by(|a, b| {
+                (&a.purpose, a.from_signal, &a.list, a.revision).cmp(&(
+                    &b.purpose,
+                    b.from_signal,
+                    &b.list,
+                    b.revision,
+                ))
+            });
+            let typed = |preference| (subject.identifier_type.clone(), preference);
+            records.extend(active.into_iter().map(typed));
+        }
+        records
     }
 
     /// Returns all active records, in the same order on every node. This is a full scan, so call it
