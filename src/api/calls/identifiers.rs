@@ -100,7 +100,9 @@ impl Api {
         });
         let (outcome, link, warnings) =
             written.await.map_err(|failure| match (failure, opt_in) {
-                (Failure::Rejected(Rejection::RegionAllows), Some(Err(denied))) => denied.into(),
+                (Failure::Rejected(why), Some(Err(denied))) if why.reason() == "REGION_ALLOWS" => {
+                    denied.into()
+                }
                 (failure, _) => failure,
             })?;
         let (event_id, revision, joined_accounts) = match outcome {
