@@ -196,7 +196,7 @@ impl LinkFileArgs {
             table.notes().iter().for_each(|note| output.note(note));
             let unread =
                 || header.iter().filter(|name| !table.mapping().columns.contains_key(*name));
-            // Beside a country, a `region` column has states, whose codes can be those of countries.
+            // Beside a country, `region` has states, whose codes can be those of countries.
             let country = unread().find(|name| name.to_lowercase().contains("country"));
             let name = country
                 .or_else(|| unread().find(|name| name.trim().eq_ignore_ascii_case("region")));
