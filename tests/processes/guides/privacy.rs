@@ -61,11 +61,9 @@ fn groups_guide_works() {
               refrain principal new $name --permissions all --config trial.toml > $name.token
             done
             chmod 600 alice.token bob.token
+            export REFRAIN_TOKEN=$(cat bob.token)
             start --config trial.toml",
-        replace: &[
-            ("refrain opt-out", "export REFRAIN_TOKEN=$(cat bob.token); refrain opt-out"),
-            ("--explain", "--explain || test $? = 3"),
-        ],
+        replace: &[("--explain", "--explain || test $? = 3")],
         expect: &["approved and applied", "approved and applied", "DENY", "group"],
         ..Guide::default()
     }
