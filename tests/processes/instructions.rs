@@ -21,7 +21,7 @@ async fn check_instruction_count_is_stable() {
         return skip("valgrind", "`valgrind` is not installed");
     }
     let dir = TempDir::new().unwrap();
-    let counted = "--toggle-collect=refrain_api::grpc::typed::check::{{closure}}";
+    let counted = "--toggle-collect=refrain_api::grpc::typed::check::{closure#0}";
     let wrapper = [
         "valgrind",
         "--tool=callgrind",
