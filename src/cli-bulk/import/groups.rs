@@ -7,11 +7,14 @@ use refrain_domain::TypeRules;
 use refrain_lists::Mapping;
 use refrain_proto::v1::ListNamespacesResponse;
 
+pub fn may_be_group(kind: &str) -> bool {
+    !["email", "phone", "account", "ignore"].contains(&kind)
+}
+
 /// Reads the namespace's group types if a column could have one, as far as the cluster is reachable
 /// and permits it.
 pub async fn type_rules(mapping: &Mapping, session: &Session) -> Result<TypeRules, CommandError> {
-    let is_ordinary = |kind: &String| ["email", "phone", "account", "ignore"].contains(&&**kind);
-    if mapping.columns.values().all(is_ordinary) {
+    if !mapping.columns.values().any(|kind| may_be_group(kind)) {
         return Ok(TypeRules::default());
     }
     let client = session.flags.builder()?.connect_patience(Duration::ZERO).build()?;

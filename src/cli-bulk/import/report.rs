@@ -5,7 +5,6 @@ use std::{fs::File, path::Path};
 
 use refrain_cli_client::{CommandError, escape_formula, exit, pluralize};
 use refrain_client::TaggedRow;
-
 use refrain_lists::{Line, RejectedRow, Remark, prepare_bounce};
 use serde_json::{Value, json};
 
@@ -66,7 +65,6 @@ pub struct RowReport {
     bounces: u64,
     /// Whether the list's name mentions bounces.
     pub is_named_bounces: bool,
-
     subscribed: u64,
     /// Rows that depend on the answer to a question.
     held: u64,

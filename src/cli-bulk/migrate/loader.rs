@@ -107,6 +107,10 @@ impl Loader {
         };
         let (mut is_known, mut revoked) = (true, Vec::new());
         for checked in row {
+            if self.lookup.is_veto(checked).await? {
+                let message = "a group gives no consent; skip its column with --column ignore=NAME";
+                return Ok(Effect::None(Outcome::Rejected.because("IDENTIFIER_INVALID", message)));
+            }
             let preferences = self.lookup.preferences(checked).await?;
             is_known &= preferences.iter().any(|one| {
                 one.change() == Change::OptIn && one.purpose == *purpose && is_current(one)

@@ -11,7 +11,7 @@ use refrain_proto::v1::{
 use tokio::sync::Semaphore;
 
 use super::findings::{Finding, Outcome};
-use crate::rate_limit::within_rate_limit;
+use crate::{import::groups::may_be_group, rate_limit::within_rate_limit};
 
 /// The decision about one identifier.
 pub struct Checked {
@@ -83,16 +83,7 @@ impl Lookup {
             }
             let checked = client.check_each(batch.clone(), |result| {
                 decisions.push(match result {
-                    Ok((is_allowed, one)) => {
-                        let is_partial = !one.refused_part.is_empty();
-                        Ok((
-                            is_allowed,
-                            one.reason(),
-                            one.event_id.clone(),
-                            is_partial,
-                            one.revision,
-                        ))
-                    }
+                    Ok((is_allowed, one)) => Ok((is_allowed, one.clone())),
                     Err(error) if is_row_error(error.reason()) => Err(error),
                     Err(error) => return Err(error),
                 });
@@ -107,18 +98,16 @@ impl Lookup {
             let identifiers = mem::take(&mut row.identifiers).into_iter();
             for ((column, identifier), decision) in identifiers.zip(&mut decisions) {
                 match decision {
-                    Ok((is_allowed, reason, event_id, is_partial, revision)) => {
-                        checked.push(Checked {
-                            column,
-                            identifier,
-                            is_allowed,
-                            reason,
-                            event_id,
-                            is_bounce: false,
-                            is_partial,
-                            revision,
-                        });
-                    }
+                    Ok((is_allowed, response)) => checked.push(Checked {
+                        column,
+                        identifier,
+                        is_allowed,
+                        reason: response.reason(),
+                        event_id: response.event_id,
+                        is_bounce: false,
+                        is_partial: !response.refused_part.is_empty(),
+                        revision: response.revision,
+                    }),
                     Err(error) => {
                         invalid = Some(Outcome::Rejected.because(error.reason(), error.message()));
                     }
@@ -137,6 +126,13 @@ impl Lookup {
     /// Returns whether the deciding opt-out is another person's, which no consent has to outrank.
     pub async fn is_inferred(&self, checked: &Checked) -> Result<bool, Error> {
         Ok(self.explanation(checked).await?.statement.is_some_and(|one| one.inferred))
+    }
+
+    /// Returns whether a denied identifier is a group. The caller may be unable to list the types.
+    pub async fn is_veto(&self, checked: &Checked) -> Result<bool, Error> {
+        Ok(checked.may_be_opted_out()
+            && may_be_group(&checked.identifier.r#type)
+            && !self.explanation(checked).await?.groups.is_empty())
     }
 
     async fn explanation(&self, checked: &Checked) -> Result<Explanation, Error> {

@@ -134,6 +134,19 @@ async fn explanation_and_erasure_name_the_group() {
 }
 
 #[tokio::test]
+async fn consent_load_that_cannot_list_group_types_keeps_the_veto() {
+    let shell = with_workspaces().await;
+    shell.write(
+        "list.csv",
+        "email,team,at,form\na@example.com,pine,2025-06-01,web\n,acme,2025-06-01,web\n",
+    );
+    let load = "brand: migrate consents list.csv --purpose sale --time-column at \
+                --evidence-column form --column workspace=team";
+    assert_contains(&shell.expect(load, 65).await, &["a group gives no consent"]);
+    shell.expect("ada: check --id workspace:acme --purpose sale", 3).await;
+}
+
+#[tokio::test]
 async fn list_of_members_is_denied_by_their_group_but_never_changes_it() {
     let shell = with_workspaces().await;
     let run = async |line: &str, status| {
