@@ -7,7 +7,7 @@ use refrain::{
     node::storage::{log::MemoryLog, memory::MemoryFiles},
 };
 use serde_json::{Value, json};
-use test_support::http::{get, json as call};
+use test_support::http::{JSON, get, json as call, send};
 
 use super::{
     console::Browser, parent_namespace::add_company_and_brand, preference_center::OffsetClock,
@@ -136,6 +136,9 @@ async fn violations_about_people_with_many_identifiers_are_counted_within_deadli
     let report = |person| json!({ "identifiers": person, "purpose": "sale", "processed_at": now });
     let reports: Vec<Value> = people.iter().map(report).collect();
     let body = json!({ "service": "shop", "reports": reports });
-    (call(&shop.node, "POST", "/v1/default/processing", &body).await).ok();
+    // Only the statistics have the default deadline. A slow machine would leave reports unevaluated.
+    let headers = [JSON, ("grpc-timeout", "60S")];
+    let report = send(&shop.node, "POST", "/v1/default/processing", &headers, body.to_string());
+    assert_eq!(report.await.ok()["judged"], 160);
     assert_eq!(shop.counts("").await, (json!(160), json!(160)));
 }
