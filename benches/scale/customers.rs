@@ -54,8 +54,10 @@ pub async fn run(binary: &Path, options: &Options, sizes: &[u64]) -> anyhow::Res
             node.until_ready().await;
             startup = startup.max(started.elapsed().as_secs_f64());
         }
-        let check = ["check", "--id", "account:5", "--purpose", "marketing.email"];
-        ensure!(cluster.nodes[0].run(&check).status.code() == Some(3), "an opt-out is missing");
+        for id in ["account:5", "email:person5@example.com", "phone:+4915110000005"] {
+            let check = ["check", "--id", id, "--purpose", "marketing.email"];
+            ensure!(cluster.nodes[0].run(&check).status.code() == Some(3), "{id} has no opt-out");
+        }
         let [peak, restarted] = [peak, max_memory(&cluster, "VmRSS:")?]
             .map(|mib| (mib - empty) * 1024.0 * 1024.0 / as_float(customers));
         println!(
@@ -77,7 +79,7 @@ fn write_files(dir: &Path, customers: u64) -> anyhow::Result<()> {
     let mut opt_outs = create("opt-outs.csv", "unsubscribed_at")?;
     let mut consents = create("consents.csv", "consented_at,source")?;
     for id in 1..=customers {
-        let row = format!("{id},customer{id}@example.com");
+        let row = format!("{id},person{id}@example.com");
         writeln!(links, "{row},+4915{}", 110_000_000 + id)?;
         match id % 5 {
             0 => writeln!(opt_outs, "{row},2026-03-02T09:14:02Z")?,
@@ -93,30 +95,30 @@ fn write_files(dir: &Path, customers: u64) -> anyhow::Result<()> {
 
 /// Returns the duration of each step, in seconds.
 fn load(cluster: &Cluster, options: &Options, customers: u64) -> anyhow::Result<[f64; 3]> {
-    let step = |command: &str, file: &str, (counts, expected): (&[&str], u64)| {
+    let step = |command: &str, file: &str, (count, expected): (&str, u64)| {
         let path = cluster.dir.path().join(file).display().to_string();
         let mut args: Vec<&str> = command.split(' ').collect();
         args.extend([&path, "--column", "account=id"]);
         let started = Instant::now();
         let summary = finish(spawn(cluster, &args)?)?;
         let seconds = started.elapsed().as_secs_f64();
-        let rows: u64 = counts.iter().filter_map(|count| summary[count].as_u64()).sum();
-        ensure!(rows == expected, "rows of {file} are missing: {summary}");
+        ensure!(summary[count] == expected, "rows of {file} are missing: {summary}");
+        // About one number in 100,000 ends like a placeholder.
+        let left_out = summary["left_out"].as_u64().unwrap_or_default();
+        ensure!(left_out <= customers / 10_000, "{file} has {left_out} unlinked identifiers");
         fs::remove_file(path)?;
         Ok(seconds)
     };
-    // About one number in a million ends like a placeholder, and is not linked.
-    let counts = ["linked", "nothing_to_link"];
-    let links = step("identifiers link --file", "links.csv", (&counts, customers))?;
+    let links = step("identifiers link --file", "links.csv", ("linked", customers))?;
     let import = "import --purpose marketing.email --time-column unsubscribed_at";
-    let opt_outs = step(import, "opt-outs.csv", (&["changed"], customers / 5))?;
+    let opt_outs = step(import, "opt-outs.csv", ("changed", customers / 5))?;
     if !options.has_consents {
         return Ok([links, opt_outs, 0.0]);
     }
     let migrate = "migrate consents --purpose marketing.email --time-column consented_at \
         --evidence-column source";
     let recorded = customers / 5 * 3 + (customers % 5).min(3);
-    Ok([links, opt_outs, step(migrate, "consents.csv", (&["recorded"], recorded))?])
+    Ok([links, opt_outs, step(migrate, "consents.csv", ("recorded", recorded))?])
 }
 
 struct Checks {

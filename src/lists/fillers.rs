@@ -17,9 +17,11 @@ pub enum Filler {
     Yes,
 }
 
-/// The names before the `@` that suggest a made-up address, but are no [`Placeholder`].
-const SUSPICIOUS_NAMES: [&str; 21] = [
+/// The names before the `@` that suggest a made-up address, but are no [`Placeholder`]. With a
+/// number, as in `customer123`, a name is rarely shared.
+const SUSPICIOUS_NAMES: [&str; 24] = [
     "abc",
+    "abc123",
     "asdf",
     "customer",
     "declined",
@@ -36,6 +38,8 @@ const SUSPICIOUS_NAMES: [&str; 21] = [
     "null",
     "refused",
     "test",
+    "test1",
+    "test123",
     "unknown",
     "x",
     "xx",
@@ -50,11 +54,10 @@ pub fn address_filler(text: &str) -> Filler {
         return Filler::Yes;
     }
     let user = simplified(user.split('+').next().unwrap_or_default());
-    let user = user.trim_end_matches(|c: char| c.is_ascii_digit());
     let is_filler_host = ["noemail.", "nomail.", "none."]
         .iter()
         .any(|name| host.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name)));
-    if is_filler_host || SUSPICIOUS_NAMES.contains(&user) { Filler::Possibly } else { Filler::No }
+    if is_filler_host || SUSPICIOUS_NAMES.contains(&&*user) { Filler::Possibly } else { Filler::No }
 }
 
 /// Returns whether an ID is a name that shops use for every customer without an account, such as
