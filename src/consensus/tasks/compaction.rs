@@ -13,8 +13,8 @@ use super::timer::ticks;
 use crate::{
     core::Core,
     limits::{
-        BACKFILL_TIMEOUT, LOG_HOLD_BYTES, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_COOLDOWN_FACTOR,
-        SNAPSHOT_MIN_LOG_BYTES, STATUS_POLL_INTERVAL, TASK_INTERVAL,
+        BACKFILL_TIMEOUT, LOG_HOLD_BYTES, SNAPSHOT_COOLDOWN_FACTOR, SNAPSHOT_MIN_LOG_BYTES,
+        STATUS_POLL_INTERVAL, TASK_INTERVAL,
     },
     peers::bulk::BulkLink,
     raft::snapshot_space::SnapshotOperation,
@@ -71,13 +71,9 @@ pub async fn compact(core: Arc<Core>) {
 
 impl Core {
     /// Takes a snapshot before a shutdown, so that the next start has little log to replay. Does
-    /// nothing if the log is short, or if the snapshot is unlikely to be complete by `deadline`.
+    /// nothing if the log is short, and stops waiting at `deadline`.
     pub async fn snapshot_before_shutdown(&self, deadline: Instant) {
         let bytes = self.with_state(State::snapshot_bytes);
-        let expected = Duration::from_millis(bytes * 1_000 / SNAPSHOT_BYTES_PER_SECOND);
-        if Instant::now() + expected > deadline {
-            return;
-        }
         let log_bytes = self.replica.applied_bytes();
         let is_short = || log_bytes < self.replica.snapshot_mark() + SNAPSHOT_MIN_LOG_BYTES;
         let taken = async {
