@@ -116,7 +116,7 @@ struct Shared {
     /// Limits audit exports. The middleware cannot attribute the console's exports to a principal.
     exports: Pool,
     batches: Offloads,
-    batch_writes: Semaphore,
+    batch_writes: calls::batch_write::BatchSlots,
     /// Ensures that only one batch of processing reports is evaluated at a time.
     report_evaluation: Arc<Semaphore>,
     census: calls::statistics::CensusCache,
@@ -159,18 +159,6 @@ impl Call {
         Ok(())
     }
 
-    /// Like [`Self::charge_call`], but waits for up to half of the remaining time.
-    async fn throttle_call(&self) -> Result<(), Failure> {
-        if let Some(rate_limiter) = &self.rate_limiter {
-            let now = Instant::now();
-            let ready_at = rate_limiter.call(now + (self.deadline.step() - now) / 2)?;
-            if ready_at > Instant::now() {
-                sleep_until(ready_at).await;
-            }
-        }
-        Ok(())
-    }
-
     /// Counts `count` batch items against the caller's rate limit. Fails if the limit is exceeded.
     fn charge_items(&self, count: usize) -> Result<(), Failure> {
         if let Some(rate_limiter) = &self.rate_limiter {
@@ -204,7 +192,7 @@ impl Api {
             gate_snapshots: SnapshotReads::default(),
             exports: Pool::new(limits::MAX_CONCURRENT_EXPORTS),
             batches: Offloads::default(),
-            batch_writes: Semaphore::new(limits::MAX_CONCURRENT_BATCH_WRITES),
+            batch_writes: calls::batch_write::BatchSlots::default(),
             report_evaluation: Arc::new(Semaphore::new(1)),
             census: calls::statistics::CensusCache::default(),
             alias_scan: calls::aliases::AliasScan::default(),

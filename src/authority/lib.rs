@@ -7,6 +7,7 @@ mod gates;
 mod keys;
 mod parents;
 mod shares;
+mod writes;
 
 use std::sync::Arc;
 
@@ -17,9 +18,9 @@ use refrain_auth::{
 use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
-    Body, CommandOutcome, EncodedProposal, Evidence, Millis, Namespace, PreferenceWrite,
-    ProcessingReport, Proposal, PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer,
-    ServiceName, SharedTable, State, SubjectToken, Token, TokenSettings, Violations,
+    Body, CommandOutcome, Evidence, Millis, Namespace, ProcessingReport, Proposal, PurposeName,
+    Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, State, SubjectToken, Token,
+    TokenSettings, Violations,
 };
 use refrain_proof::JournalSigner;
 use refrain_proto::v1::{ExportEvidenceKeysRequest, ExportEvidenceKeysResponse};
@@ -92,73 +93,6 @@ pub struct Authority {
 impl Authority {
     pub fn new(consensus: Consensus) -> Self {
         Self { consensus, additions: shares::Additions::default() }
-    }
-
-    /// Authorizes and commits a write. On success, the write is durable on a majority of the
-    /// voters, and every gate has either applied it or lost its lease.
-    pub async fn write(
-        &self,
-        caller: &Caller,
-        body: Body,
-        deadline: Instant,
-    ) -> Result<CommandOutcome, AccessError> {
-        self.write_until(AckLevel::Effective, caller, body, None, deadline).await
-    }
-
-    /// Like [`Self::write`], but with a choice of acknowledgment. If `settings_digest` is set, the
-    /// write is rejected unless it matches the namespace's [`TokenSettings`] at the commit.
-    pub fn write_until(
-        &self,
-        until: AckLevel,
-        caller: &Caller,
-        body: Body,
-        settings_digest: Option<u64>,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<CommandOutcome, AccessError>> {
-        let principal = caller.principal().clone();
-        let proposal = EncodedProposal::new(Proposal { principal, body }, settings_digest);
-        self.commit(until, caller, proposal, deadline)
-    }
-
-    async fn commit(
-        &self,
-        until: AckLevel,
-        caller: &Caller,
-        proposal: EncodedProposal,
-        deadline: Instant,
-    ) -> Result<CommandOutcome, AccessError> {
-        let body = proposal.body();
-        let authorize =
-            |registry: Option<&Registry>| refrain_auth::authorize(caller, body, registry);
-        self.authorize_current(caller, deadline, authorize).await?;
-        let (schema_version, min_revision) = required_state(body);
-        let reached = |state: &State| check_not_ahead(state, schema_version, min_revision);
-        if self.consensus.with_state(reached).is_err() {
-            // The request refers to a newer state than this node has. The node may just be lagging,
-            // so catch up and check again before rejecting the request.
-            Box::pin(self.consensus.read(deadline)).await?;
-            self.consensus.with_state(reached)?;
-        }
-        let _share = match SharedTable::of(body) {
-            Some(table) => Box::pin(self.reserve_share(caller, table, body, deadline)).await?,
-            None => None,
-        };
-        if Instant::now() >= deadline {
-            return Err(Unavailable::Deadline.into());
-        }
-        proposal.validate()?;
-        self.consensus.ensure_not_cut_off()?;
-        let span = traces::step("authority.write");
-        let written = self.consensus.write_until(until, proposal, deadline);
-        let outcome = tokio::select! {
-            biased;
-            written = written.instrument(span.clone()) => written?,
-            cause = self.consensus.until_cut_off() => return Err(AccessError::Unknown(cause)),
-        };
-        if let Some(event_id) = outcome.event_id().filter(|_| !span.is_none()) {
-            traces::record(&span, "refrain.event_id", &event_id.to_string());
-        }
-        Ok(outcome)
     }
 
     /// Like [`Self::write`], but for an opt-out whose sender will not retry. If the write cannot be
@@ -548,17 +482,6 @@ impl Authority {
     /// Subscribes to this node's health status.
     pub fn health(&self) -> watch::Receiver<Health> {
         self.consensus.health()
-    }
-}
-
-/// Returns the schema version and the revision that the sender of a command has seen. The node must
-/// have reached both before it submits the command.
-fn required_state(body: &Body) -> (u32, Revision) {
-    match body.preference_write() {
-        Some(PreferenceWrite::Set(set)) => (set.schema_version, set.min_revision),
-        Some(PreferenceWrite::Signal(report)) => (report.schema_version, 0),
-        Some(PreferenceWrite::Import(chunk)) => (chunk.schema_version, 0),
-        Some(PreferenceWrite::Append(_)) | None => (0, 0),
     }
 }
 

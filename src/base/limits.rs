@@ -73,10 +73,11 @@ pub const MAX_PURPOSES_PER_REQUEST: usize = 64;
 /// Maximum number of items in a batch check. Error: `BATCH_TOO_LARGE`.
 pub const MAX_BATCH_ITEMS: usize = 1_000;
 /// Maximum number of items in a batch write. Error: `BATCH_SIZE_INVALID`.
-pub const MAX_BATCH_WRITES: usize = 100;
-/// Maximum number of items of batch writes that a node processes at a time, so that checks keep
-/// their latency. The others wait until their deadline. Error: `OVERLOADED`.
-pub const MAX_CONCURRENT_BATCH_WRITES: usize = 4 * MAX_BATCH_WRITES;
+pub const MAX_BATCH_WRITES: usize = 1_000;
+/// Maximum number of items of one principal's batch writes that a node processes at a time, so that
+/// checks keep their latency. A batch counts as at most a quarter of this. Further batches wait
+/// until their deadline. Error: `OVERLOADED`.
+pub const MAX_CONCURRENT_BATCH_WRITES: usize = 400;
 /// Maximum number of checks in flight on one stream. At the limit, the server stops reading until
 /// it has sent a response.
 pub const MAX_STREAM_IN_FLIGHT: usize = 1_024;
@@ -85,16 +86,16 @@ pub const MAX_CORRELATION_ID_BYTES: usize = 64;
 /// Maximum size of an encoded Raft proposal, in bytes. The proposal and its framing must fit in one
 /// log record. Error: `COMMAND_TOO_LARGE`.
 pub const MAX_PROPOSAL_BYTES: usize = 100 * 1_024;
-/// Capacity of the idempotency table.
-///
-/// Entries are kept for at least [`IDEMPOTENCY_WINDOW_MS`]. If the table fills up within that
-/// window, new requests fail with `TOO_MANY_REQUESTS`. A request fails with `REQUEST_ID_EXPIRED` if
-/// its ID is older than both the window and the oldest entry.
+/// Number of requests that the idempotency table keeps, whatever their age. A request fails with
+/// `REQUEST_ID_EXPIRED` if its ID is older than both [`IDEMPOTENCY_WINDOW_MS`] and the oldest entry.
 pub const MAX_IDEMPOTENCY_ENTRIES: usize = 1 << 19;
+/// Number of requests up to which the idempotency table grows from feature level 20, to keep each
+/// for [`IDEMPOTENCY_WINDOW_MS`]. This permits about 280,000 writes per second. Error:
+/// `TOO_MANY_REQUESTS`.
+pub const MAX_RECENT_IDEMPOTENCY_ENTRIES: usize = 1 << 22;
 /// Minimum time that an accepted request stays in the idempotency table, in milliseconds. A write
 /// can be retried safely within this window. Elapsed time is measured using the timestamps in the
-/// Raft log. With a window of this length, the table is large enough for about 35,000 writes per
-/// second.
+/// Raft log.
 pub const IDEMPOTENCY_WINDOW_MS: u64 = 15_000;
 /// Maximum time that a request ID's timestamp may be ahead of the latest timestamp in the Raft log,
 /// in milliseconds. Error: `REQUEST_ID_INVALID`.

@@ -20,7 +20,7 @@ pub enum Written {
 }
 
 impl Client {
-    /// Records up to 100 independent changes and links, and returns the result of each, in order.
+    /// Records up to 1,000 independent changes and links, and returns the result of each, in order.
     ///
     /// A rejected item affects no other. An item fails with `BATCH_DUPLICATE` if an earlier one has
     /// one of its identifiers; send it in the next batch. The client's retries are idempotent, as
@@ -61,28 +61,34 @@ impl Client {
         if items.len() != results.len() {
             return Err(incomplete());
         }
-        let results = items.into_iter().zip(results).map(|(item, result)| async move {
-            let error = match result.result.ok_or_else(incomplete)? {
-                ItemResult::Change(response) => {
-                    self.warn_once(&response.warnings);
-                    self.observe_write_time(response.received_at.as_ref());
-                    return Ok(Written::Change(response));
-                }
-                ItemResult::Link(response) => {
-                    self.warn_once(&response.warnings);
-                    return Ok(Written::Link(response));
-                }
-                ItemResult::Error(error) => Error::from_write(error),
-            };
-            if !error.is_temporary() {
-                return Err(error);
+        let convert = |result: v1::BatchWriteResult| match result.result.ok_or_else(incomplete)? {
+            ItemResult::Change(response) => {
+                self.warn_once(&response.warnings);
+                self.observe_write_time(response.received_at.as_ref());
+                Ok(Written::Change(response))
             }
-            Box::pin(self.write_item(item)).await.map_err(|last| match error.outcome() {
-                Outcome::Unknown => last.with_unknown_outcome(),
-                Outcome::NotApplied => last,
-            })
-        });
-        Ok(join_all(results).await)
+            ItemResult::Link(response) => {
+                self.warn_once(&response.warnings);
+                Ok(Written::Link(response))
+            }
+            ItemResult::Error(error) => Err(Error::from_write(error)),
+        };
+        let mut results: Vec<_> = results.into_iter().map(convert).collect();
+        let mut retries = Vec::new();
+        for (item, result) in items.into_iter().zip(&mut results) {
+            let outcome = match result {
+                Err(error) if error.is_temporary() => error.outcome(),
+                Ok(_) | Err(_) => continue,
+            };
+            retries.push(Box::pin(async move {
+                *result = self.write_item(item).await.map_err(|last| match outcome {
+                    Outcome::Unknown => last.with_unknown_outcome(),
+                    Outcome::NotApplied => last,
+                });
+            }));
+        }
+        join_all(retries).await;
+        Ok(results)
     }
 
     /// Sends one item of [`Client::batch_write`] as its own call.

@@ -29,13 +29,8 @@ pub const CERTIFICATE_WARNING_MS: u64 = 14 * 24 * 60 * 60 * 1_000;
 
 /// Maximum time for which the leader holds import rows that overtook earlier ones.
 pub const IMPORT_GAP_TIMEOUT: Duration = Duration::from_millis(500);
-/// Maximum size of a log entry with several commands, in bytes. An entry is applied without
-/// yielding, so this keeps it to a few milliseconds.
-pub const MAX_PACK_BYTES: usize = 32 << 10;
 /// Maximum number of writes that wait to be packed. A further write gets an entry of its own.
 pub const MAX_WAITING_WRITES: usize = 4_096;
-/// A low estimate of the rate at which a snapshot is written, in bytes per second.
-pub const SNAPSHOT_BYTES_PER_SECOND: u64 = 64 << 20;
 /// Minimum log size in bytes that justifies a snapshot. A restarting node replays a log of this
 /// size in less than half a second.
 pub const SNAPSHOT_MIN_LOG_BYTES: u64 = 1 << 20;
@@ -174,6 +169,8 @@ pub const SPOOL_REPLAY_TIMEOUT: Duration = Duration::from_secs(5);
 pub const USAGE_OVERRIDE_ENTRIES: usize = 2 * MAX_OVERRIDES * MAX_OVERRIDE_SERVICES;
 /// Maximum number of events that one command of the scan for identifier types covers.
 pub const TYPE_BACKFILL_EVENTS: u64 = 100_000;
+/// Number of visited tokens at which the scan for notices forgets them.
+pub const MAX_VISITED_TOKENS: usize = 65_536;
 /// Timeout for committing a usage report. A report that times out is retried later.
 pub const USAGE_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use refrain_domain::{EncodedProposal, unpack};
+use refrain_domain::{Cost, EncodedProposal, Reply};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},
@@ -16,11 +16,10 @@ use tracing::{Instrument as _, Span};
 use crate::{
     core::{
         Core,
-        write_queue::{AckLevel, Outcome, WaitingWrite},
+        write_queue::{AckLevel, WaitingWrite},
     },
     errors::{Unavailable, WriteError},
-    limits::{MAX_PACK_BYTES, MAX_WAITING_WRITES},
-    writes::decode_outcome,
+    limits::MAX_WAITING_WRITES,
 };
 
 impl Core {
@@ -30,17 +29,17 @@ impl Core {
         ack_level: AckLevel,
         proposal: &EncodedProposal,
         deadline: Instant,
-    ) -> Option<Outcome> {
+    ) -> Option<Result<Vec<Reply>, WriteError>> {
         if !proposal.body().can_share_entry() {
             return None;
         }
-        let (outcome, receiver) = oneshot::channel();
+        let (replies, receiver) = oneshot::channel();
         let write = WaitingWrite {
             proposal: proposal.clone(),
             ack_level,
             deadline,
             span: Span::current(),
-            outcome,
+            replies,
         };
         self.waiting_writes.try_send(write).ok()?;
         // The sender is dropped at the deadline or at shutdown.
@@ -66,19 +65,18 @@ pub async fn run(core: Arc<Core>, mut waiting: mpsc::Receiver<WaitingWrite>) {
 
 /// Moves the writes whose callers are still waiting into packs with one level of acknowledgment.
 fn split(writes: &mut Vec<WaitingWrite>) -> Vec<Vec<WaitingWrite>> {
-    writes.retain(|write| !write.outcome.is_closed());
+    writes.retain(|write| !write.replies.is_closed());
     writes.sort_by_key(|write| write.ack_level);
     let mut packs: Vec<Vec<WaitingWrite>> = Vec::new();
-    let mut bytes = 0;
+    let mut total = Cost::default();
     for write in writes.drain(..) {
-        let size = write.proposal.command_bytes();
-        bytes += size;
+        total = total + write.proposal.cost();
         match packs.last_mut() {
-            Some(pack) if bytes <= MAX_PACK_BYTES && pack[0].ack_level == write.ack_level => {
+            Some(pack) if total.fits_entry() && pack[0].ack_level == write.ack_level => {
                 pack.push(write);
             }
             _ => {
-                bytes = size;
+                total = write.proposal.cost();
                 packs.push(vec![write]);
             }
         }
@@ -87,7 +85,7 @@ fn split(writes: &mut Vec<WaitingWrite>) -> Vec<Vec<WaitingWrite>> {
 }
 
 async fn send(core: &Core, pack: Vec<WaitingWrite>) {
-    let mut outcomes = Vec::new();
+    let mut result = None;
     if let [first, _, ..] = &pack[..] {
         let deadline = pack.iter().map(|write| write.deadline).fold(first.deadline, Instant::max);
         let proposals: Vec<_> = pack.iter().map(|write| write.proposal.clone()).collect();
@@ -99,20 +97,14 @@ async fn send(core: &Core, pack: Vec<WaitingWrite>) {
         let Ok(replies) = sent.instrument(span).await else {
             return;
         };
-        outcomes = match replies.map(unpack) {
-            Ok(Ok(replies)) if replies.len() == pack.len() => {
-                replies.iter().map(|reply| decode_outcome(reply)).collect()
-            }
-            Ok(_) => {
-                tracing::error!("cannot decode the state machine's replies");
-                vec![Err(WriteError::unknown(Unavailable::LeaderLost)); pack.len()]
-            }
-            Err(error) => vec![Err(error); pack.len()],
-        };
+        result = Some(replies.map(Vec::into_iter));
     }
-    let mut outcomes = outcomes.into_iter();
     for write in pack {
+        let replies = result.as_mut().map(|result| match result {
+            Ok(replies) => Ok(replies.take(write.proposal.count()).collect()),
+            Err(error) => Err(error.clone()),
+        });
         // The caller may have reached its deadline.
-        let _ = write.outcome.send(outcomes.next());
+        let _ = write.replies.send(replies);
     }
 }

@@ -308,13 +308,16 @@ impl Peer for PeerService {
         let request = request.into_inner();
         let from = self.check_member(request.envelope).await?;
         let proposals: Vec<_> = unpack(request.proposal)
-            .and_then(|all| all.iter().map(|one| EncodedProposal::decode(one)).collect())
+            .and_then(|all| all.into_iter().map(EncodedProposal::decode).collect())
             .map_err(|e| Status::failed_precondition(e.to_string()))?;
         let until = AckLevel::requested(request.return_at_commit);
         let outcome = match self.0.propose_until(until, &proposals).instrument(span).await {
-            Ok(replies) => propose_reply::Outcome::Reply(replies),
+            Ok(replies) => {
+                propose_reply::Outcome::Reply(pack(replies.iter().map(encode_reply).collect()))
+            }
             Err(WriteError::Rejected(rejection)) => {
-                let replies = vec![encode_reply(&Err(rejection)); proposals.len()];
+                let count = proposals.iter().map(EncodedProposal::count).sum();
+                let replies = vec![encode_reply(&Err(rejection)); count];
                 propose_reply::Outcome::Reply(pack(replies))
             }
             Err(WriteError::NotApplied { cause }) => {

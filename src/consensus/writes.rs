@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, join};
 use openraft::errors::{ClientWriteError, RaftError};
 use refrain_domain::{
     Body, CommandOutcome, EncodedProposal, ImportChunk, PreferenceWrite, Proposal, RegisteredGate,
-    decode_reply, pack,
+    Reply, decode_reply, pack, unpack,
 };
 use refrain_proto::peer::{ProposeRequest, propose_reply};
 use refrain_telemetry::traces;
@@ -18,7 +18,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::Code;
 use tracing::Instrument as _;
 
-use super::core::{Core, write_queue::AckLevel};
+use super::core::{
+    Core,
+    write_queue::{AckLevel, Outcome},
+};
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
 use super::raft::types::{EncodedCommand, LogId, Peer, term_and_index};
@@ -34,24 +37,33 @@ impl Core {
         proposal: Proposal,
         deadline: Instant,
     ) -> Result<CommandOutcome, WriteError> {
-        self.write_until(AckLevel::Effective, proposal.into(), deadline).await
+        let Proposal { principal, body } = proposal;
+        let encoded = self.with_state(|state| state.encode_writes(&principal, vec![body], None));
+        let outcomes = self.write_until(AckLevel::Effective, &encoded[0], deadline).await;
+        outcomes.into_iter().next().unwrap_or(Err(WriteError::unknown(Unavailable::LeaderLost)))
     }
 
+    /// Like [`Self::write`], but returns the outcome of each of the proposal's writes.
     pub async fn write_until(
         &self,
         ack_level: AckLevel,
-        proposal: EncodedProposal,
+        proposal: &EncodedProposal,
         deadline: Instant,
-    ) -> Result<CommandOutcome, WriteError> {
+    ) -> Vec<Outcome> {
         // Once an attempt has an unknown outcome, later failures must be reported as unknown too.
         let mut unknown_cause = None;
         let started_at = Instant::now();
-        loop {
-            let attempt = self.try_write(ack_level, &proposal, deadline);
+        let error = loop {
+            let attempt = self.try_write(ack_level, proposal, deadline);
             let error = match timeout_at(deadline, attempt).await {
-                Ok(Ok(outcome)) => return Ok(outcome),
+                Ok(Ok(replies)) => {
+                    let error = |rejection| {
+                        unknown_cause.map_or(WriteError::Rejected(rejection), WriteError::unknown)
+                    };
+                    return replies.into_iter().map(|reply| reply.map_err(error)).collect();
+                }
                 Ok(Err(error)) => error,
-                Err(_) => return Err(WriteError::unknown(Unavailable::Deadline)),
+                Err(_) => break WriteError::unknown(Unavailable::Deadline),
             };
             let retry = match &error {
                 WriteError::Rejected(_) => false,
@@ -79,9 +91,10 @@ impl Core {
                 }
             };
             if !retry || timeout_at(deadline, sleep(LEADER_RETRY_DELAY)).await.is_err() {
-                return Err(unknown_cause.map_or(error, WriteError::unknown));
+                break unknown_cause.map_or(error, WriteError::unknown);
             }
-        }
+        };
+        vec![Err(error); proposal.count()]
     }
 
     /// Writes an internal command under the cluster principal.
@@ -101,23 +114,23 @@ impl Core {
         ack_level: AckLevel,
         proposal: &EncodedProposal,
         deadline: Instant,
-    ) -> Result<CommandOutcome, WriteError> {
+    ) -> Result<Vec<Reply>, WriteError> {
         self.ensure_joined().map_err(WriteError::not_applied)?;
         // This node derived the subject tokens with its own token key. If that key is wrong, the
         // opt-out would be stored under tokens that no check uses, so fail the write.
         self.ensure_state_valid().map_err(WriteError::not_applied)?;
-        if let Some(outcome) = self.try_packed(ack_level, proposal, deadline).await {
-            return outcome;
+        if let Some(replies) = self.try_packed(ack_level, proposal, deadline).await {
+            return replies;
         }
-        decode_outcome(&self.send_to_leader(ack_level, slice::from_ref(proposal)).await?)
+        self.send_to_leader(ack_level, slice::from_ref(proposal)).await
     }
 
-    /// Commits proposals in one log entry, and returns their packed replies.
+    /// Commits proposals in one log entry, and returns one reply for each of their writes.
     pub(super) async fn send_to_leader(
         &self,
         ack_level: AckLevel,
         proposals: &[EncodedProposal],
-    ) -> Result<Bytes, WriteError> {
+    ) -> Result<Vec<Reply>, WriteError> {
         let remote = |leader, peer: &Peer| {
             (leader != self.node_id()).then(|| (leader, peer.peer_address.clone()))
         };
@@ -145,7 +158,9 @@ impl Core {
 
     /// Commits a proposal and returns its outcome. Runs on the leader.
     pub(super) async fn propose(&self, proposal: &Proposal) -> Result<CommandOutcome, WriteError> {
-        decode_outcome(&self.propose_until(AckLevel::Effective, &[proposal.clone().into()]).await?)
+        let mut replies =
+            self.propose_until(AckLevel::Effective, &[proposal.clone().into()]).await?;
+        replies.swap_remove(0).map_err(WriteError::Rejected)
     }
 
     /// Like [`Self::send_to_leader`], but runs on the leader.
@@ -153,7 +168,7 @@ impl Core {
         &self,
         ack_level: AckLevel,
         proposals: &[EncodedProposal],
-    ) -> Result<Bytes, WriteError> {
+    ) -> Result<Vec<Reply>, WriteError> {
         let chunk = proposals.iter().find_map(|one| match one.body().preference_write()? {
             PreferenceWrite::Import(chunk) => Some(chunk),
             PreferenceWrite::Set(_) | PreferenceWrite::Signal(_) | PreferenceWrite::Append(_) => {
@@ -188,7 +203,7 @@ impl Core {
         &self,
         chunk: &ImportChunk,
         proposals: &[EncodedProposal],
-    ) -> Result<(LogId, Bytes), WriteError> {
+    ) -> Result<(LogId, Vec<Reply>), WriteError> {
         let (mut applied, mut proposed) = (self.replica.progress(), self.proposed_rows.subscribe());
         let (id, deadline) = (chunk.import_id, Instant::now() + IMPORT_GAP_TIMEOUT);
         let next_row = || self.with_state(|state| state.import_next_row(&chunk.namespace, &id));
@@ -211,7 +226,7 @@ impl Core {
     pub(super) async fn commit(
         &self,
         proposals: &[EncodedProposal],
-    ) -> Result<(LogId, Bytes), WriteError> {
+    ) -> Result<(LogId, Vec<Reply>), WriteError> {
         // A leader that has just started must compare its clock before that becomes log time.
         if !self.clocks.has_median() && self.has_other_voters() {
             Box::pin(self.poll_peers()).await;
@@ -225,7 +240,8 @@ impl Core {
             // One slow clock must not make log time appear to be ahead.
             now = self.clocks.median_or(now);
         }
-        let commands = proposals.iter().map(|one| one.command(now, self.new_event_id(now)));
+        let commands =
+            proposals.iter().flat_map(|one| one.commands(now, || self.new_event_id(now)));
         let written = self
             .raft
             .client_write(EncodedCommand(pack(commands.collect())))
@@ -234,10 +250,10 @@ impl Core {
         match written {
             Ok(written) => {
                 let elapsed = started_at.elapsed();
-                for _ in proposals {
+                for _ in &written.data {
                     self.parts.meters.commit.observe(elapsed);
                 }
-                Ok((written.log_id, written.data.0))
+                Ok((written.log_id, written.data))
             }
             // Only `ForwardToLeader` guarantees that the command never entered the log. Match it
             // directly instead of converting the error: `LogEntryDiscarded` converts to the same
@@ -257,13 +273,13 @@ impl Core {
         leader: u64,
         address: &'a str,
         proposals: &'a [EncodedProposal],
-    ) -> BoxFuture<'a, Result<Bytes, WriteError>> {
+    ) -> BoxFuture<'a, Result<Vec<Reply>, WriteError>> {
         Box::pin(async move {
             let not_sent = |_| WriteError::not_applied(Unavailable::NoQuorum);
             let mut client = self.peers.client(address).map_err(not_sent)?;
             let request = ProposeRequest {
                 envelope: self.peers.envelope(leader),
-                proposal: pack(proposals.iter().map(EncodedProposal::bytes).collect()),
+                proposal: pack(proposals.iter().flat_map(EncodedProposal::messages).collect()),
                 return_at_commit: ack_level == AckLevel::Committed,
             };
             self.peers.count_exchange();
@@ -290,7 +306,9 @@ impl Core {
                 Err(_) => return Err(WriteError::unknown(Unavailable::LeaderLost)),
             };
             match reply.outcome {
-                Some(propose_reply::Outcome::Reply(replies)) => Ok(replies),
+                Some(propose_reply::Outcome::Reply(replies)) => {
+                    decode_replies(replies, proposals.iter().map(EncodedProposal::count).sum())
+                }
                 Some(propose_reply::Outcome::NotApplied(reason)) => {
                     let cause = Unavailable::from_reason(&reason);
                     Err(WriteError::not_applied(cause.unwrap_or(Unavailable::NoQuorum)))
@@ -305,13 +323,13 @@ impl Core {
     }
 }
 
-pub(super) fn decode_outcome(reply: &[u8]) -> Result<CommandOutcome, WriteError> {
-    match decode_reply(reply) {
-        Ok(Ok(outcome)) => Ok(outcome),
-        Ok(Err(rejection)) => Err(WriteError::Rejected(rejection)),
-        Err(error) => {
-            tracing::error!(%error, "cannot decode the state machine's reply");
-            Err(WriteError::unknown(Unavailable::LeaderLost))
-        }
+fn decode_replies(packed: Bytes, count: usize) -> Result<Vec<Reply>, WriteError> {
+    let replies: Result<Vec<_>, _> =
+        unpack(packed).and_then(|all| all.iter().map(|reply| decode_reply(reply)).collect());
+    match replies {
+        Ok(replies) if replies.len() == count => return Ok(replies),
+        Ok(_) => tracing::error!("the leader returned the wrong number of replies"),
+        Err(error) => tracing::error!(%error, "cannot decode the leader's replies"),
     }
+    Err(WriteError::unknown(Unavailable::LeaderLost))
 }

@@ -35,6 +35,7 @@ pub use pack::{pack, unpack};
 pub use preference::SetPreference;
 pub use properties::PreferenceWrite;
 pub use proposal::EncodedProposal;
+pub use split::Cost;
 
 /// The direction of a preference change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, prost::Enumeration)]
@@ -372,11 +373,6 @@ impl Command {
 
     /// Decodes one command. See [`Self::decode_entry`] for a log entry.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Self::decode_shared(Bytes::copy_from_slice(bytes))
-    }
-
-    /// Like [`Self::decode`], but the stored fields are slices of `bytes` instead of copies.
-    pub fn decode_shared(bytes: Bytes) -> Result<Self, DecodeError> {
         Self::load(&persisted::Command::decode(bytes)?)
     }
 }

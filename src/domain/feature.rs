@@ -145,6 +145,14 @@ features! {
     LinkedRegions = 20,
     /// A namespace can declare types whose identifiers only veto.
     Groups = 20,
+    /// Writes about people share a command, whose rows are applied independently.
+    SharedCommands = 20,
+    /// The idempotency table grows while its entries are recent, and shrinks afterward.
+    GrowingIdempotency = 20,
+    /// An anomaly counter keeps a key's first occurrence in a fixed array.
+    FirstOccurrences = 20,
+    /// The repeated opt-outs of one request share an event.
+    GroupedRepeats = 20,
 }
 
 /// The highest feature level that this build supports.

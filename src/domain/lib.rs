@@ -58,10 +58,11 @@ pub use change::{
 };
 pub use command::{
     AddNamespace, AppendRows, BackfillLinks, BackfillTypes, Body, Change, Channel, CleanUpUndone,
-    Command, CompleteImport, ConfigureNamespace, Create, DatePurposes, Decision, EncodedProposal,
-    ImportChunk, ImportRow, LinkIdentifiers, PreferenceWrite, Proposal, PutPurpose,
-    RaiseFeatureLevel, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal,
-    ResetTime, SetPreference, SetSchemaFloor, Signal, TokensByNamespace, TypeHistory, pack, unpack,
+    Command, CompleteImport, ConfigureNamespace, Cost, Create, DatePurposes, Decision,
+    EncodedProposal, ImportChunk, ImportRow, LinkIdentifiers, PreferenceWrite, Proposal,
+    PutPurpose, RaiseFeatureLevel, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey,
+    ReportSignal, ResetTime, SetPreference, SetSchemaFloor, Signal, TokensByNamespace, TypeHistory,
+    pack, unpack,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};

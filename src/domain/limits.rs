@@ -21,13 +21,11 @@ pub const DEFERRED_REPEATS: usize = 1_024;
 /// Time after which a repeated opt-in is recorded in a namespace that has lists, in milliseconds.
 /// An earlier repetition is treated as a double click.
 pub const CONSENT_RENEWAL_MS: u64 = 1_000;
-/// Maximum work in one import command, in records written plus pairs of tokens linked. A command is
-/// applied without yielding, so this keeps it to a few milliseconds.
-pub const IMPORT_CHUNK_WORK: usize = 4_096;
-/// Maximum number of rows in an import command about people with links, for the same reason.
-pub const LINKED_IMPORT_CHUNK_ROWS: usize = 100;
+/// Maximum `State::work` of the rows in one log entry. A check waits for the entries before it, so
+/// this keeps each to a few milliseconds.
+pub const ENTRY_WORK: usize = 4_096;
 /// Maximum number of records that a command applied on the runtime thread copies to child
-/// namespaces. Exceeds [`IMPORT_CHUNK_WORK`], so that ordinary imports stay below it.
+/// namespaces. Exceeds [`ENTRY_WORK`], so that ordinary imports stay below it.
 pub const INLINE_CHILD_RECORDS: usize = 8_192;
 /// Maximum number of links, summed over all lists, of a person whose writes are applied on the
 /// runtime thread.

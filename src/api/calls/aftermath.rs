@@ -8,49 +8,47 @@ use refrain_domain::{
 };
 use refrain_proto::v1::{IdentifierWarning, RemainingOptOut};
 
-use crate::{Api, Call, limits};
+use super::rows::Round;
+use crate::{Api, limits};
 
-impl Api {
-    /// Returns the opt-outs of `purposes` and their descendants that remain after the write at
-    /// `revision`, as far as the caller may check them.
-    pub(super) async fn remaining_opt_outs(
+impl Round<'_> {
+    /// Returns whether the caller may check, and the local state includes the write at `revision`.
+    /// The write is committed, so a failure to catch up must not fail the call.
+    pub(super) async fn can_read_after(&mut self, revision: Revision) -> bool {
+        self.call.caller.authorize_namespace(&[Permission::Check], self.namespace()).is_ok()
+            && (self.api.authority().revision() >= revision || self.catch_up().await.is_ok())
+    }
+
+    /// Returns the opt-outs of `purposes` and their descendants that remain, as far as the caller
+    /// may check them.
+    pub(super) fn remaining_opt_outs(
         &self,
-        call: &Call,
-        (namespace, tokens): (&Namespace, &[SubjectToken]),
+        tokens: &[SubjectToken],
         purposes: &[PurposeName],
-        revision: Revision,
     ) -> Vec<RemainingOptOut> {
-        self.read_after_write(call, namespace, purposes, revision, |state, is_wanted, at| {
-            state.remaining_opt_outs(namespace, tokens, is_wanted, at)
+        self.read_after_write(purposes, |state, is_wanted, at| {
+            state.remaining_opt_outs(self.namespace(), tokens, is_wanted, at)
         })
-        .await
     }
 
     /// Returns the purposes whose consent the person has and needs, but a linked address lacks.
-    pub(super) async fn missing_consents(
-        &self,
-        call: &Call,
-        (namespace, tokens): (&Namespace, &[SubjectToken]),
-        revision: Revision,
-    ) -> Vec<String> {
-        let all = [PurposeName::root()];
-        self.read_after_write(call, namespace, &all, revision, |state, is_wanted, at| {
-            let missing = state.missing_consents(namespace, tokens, is_wanted, at)?;
+    pub(super) fn missing_consents(&self, tokens: &[SubjectToken]) -> Vec<String> {
+        self.read_after_write(&[PurposeName::root()], |state, is_wanted, at| {
+            let missing = state.missing_consents(self.namespace(), tokens, is_wanted, at)?;
             Ok(missing.iter().map(ToString::to_string).collect())
         })
-        .await
     }
 
     /// Returns the purposes and descendants of an opt-out that a newer consent still allows. Omits
     /// those that the same request opted in to.
-    pub(super) async fn outranked_purposes(
+    pub(super) fn outranked_purposes(
         &self,
-        call: &Call,
-        (namespace, tokens): (&Namespace, &[SubjectToken]),
-        (opt_out, opt_in): (&[PurposeName], &[PurposeName]),
-        revision: Revision,
+        tokens: &[SubjectToken],
+        opt_out: &[PurposeName],
+        opt_in: &[PurposeName],
     ) -> Vec<String> {
-        self.read_after_write(call, namespace, opt_out, revision, |state, is_wanted, at| {
+        let namespace = self.namespace();
+        self.read_after_write(opt_out, |state, is_wanted, at| {
             let registry = state.registry();
             let is_outranked = |purpose: &&PurposeName| {
                 let query = DecisionQuery {
@@ -70,50 +68,37 @@ impl Api {
             let names = registry.purposes().map(|purpose| &purpose.name).filter(is_outranked);
             Ok(names.take(limits::MAX_PURPOSES_PER_REQUEST).map(ToString::to_string).collect())
         })
-        .await
     }
 
-    /// Runs `read` on a state that includes the write at `revision`. Its filter accepts `purposes`
-    /// and their descendants, as far as the caller may check them.
-    async fn read_after_write<T>(
+    /// Runs `read` on the local state. Its filter accepts `purposes` and their descendants, as far
+    /// as the caller may check them.
+    fn read_after_write<T>(
         &self,
-        call: &Call,
-        namespace: &Namespace,
         purposes: &[PurposeName],
-        revision: Revision,
         read: impl Fn(&State, &dyn Fn(&PurposeName) -> bool, Millis) -> Result<Vec<T>, Rejection>,
     ) -> Vec<T> {
-        let caller = &call.caller;
-        if caller.authorize_namespace(&[Permission::Check], namespace).is_err() {
-            return Vec::new();
-        }
-        let query = |state: &State, at: Millis| {
+        let now = self.api.parts().clock.now();
+        let found = self.api.authority().with_local_state(|state| {
             let registry = state.registry();
             let is_wanted = |name: &PurposeName| {
-                let needed =
-                    Requirement::within(Permission::Check, namespace, AccessScope::One(name));
+                let needed = Requirement::within(
+                    Permission::Check,
+                    self.namespace(),
+                    AccessScope::One(name),
+                );
                 purposes.iter().any(|changed| registry.is_within(name, changed))
-                    && caller.authorize(&needed.into(), Some(registry)).is_ok()
+                    && self.call.caller.authorize(&needed.into(), Some(registry)).is_ok()
             };
-            read(state, &is_wanted, at)
-        };
-        let now = self.parts().clock.now();
-        let local = self
-            .authority()
-            .with_local_state(|state| (state.revision() >= revision).then(|| query(state, now)));
-        let found = if let Some(found) = local {
-            found.map_err(Into::into)
-        } else {
-            let requirement = Requirement::within(Permission::Check, namespace, AccessScope::Any);
-            self.read(call, requirement, query).await
-        };
-        // The write is committed, so a failed read must not fail the call.
-        found.unwrap_or_else(|failure| {
-            tracing::debug!(?failure, "cannot read the decisions after a write");
+            read(state, &is_wanted, now)
+        });
+        found.unwrap_or_else(|rejection| {
+            tracing::debug!(?rejection, "cannot read the decisions after a write");
             Vec::new()
         })
     }
+}
 
+impl Api {
     /// Adds a warning for each marked identifier of a write.
     pub(super) fn warn_of_marks(
         &self,

@@ -1,45 +1,88 @@
 //! `BatchWrite`: independent preference changes and links in one call.
-//!
-//! Each item runs the handler of its own call. They run concurrently, so they share log entries.
-//! Items that opt in run first, so that an item that only opts out wins even through a link.
 
-use std::{collections::HashSet, mem};
+use std::{
+    collections::{BTreeMap, HashSet},
+    mem,
+    sync::{Arc, Mutex, Weak},
+};
 
-use futures::{FutureExt as _, future::join_all};
+use prost::Message as _;
 use refrain_auth::Permission;
 use refrain_authority::Unavailable;
-use refrain_domain::{IdentifierType, Namespace};
+use refrain_base::{Pacer, ignore_poison};
+use refrain_domain::{IdentifierType, Namespace, Principal, Token};
 use refrain_proto::v1::{
     BatchWriteItem, BatchWriteRequest, BatchWriteResponse, BatchWriteResult,
     batch_write_result::Result as ItemResult,
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep_until, timeout_at},
+};
+use zeroize::Zeroizing;
 
+use super::rows::{Request, Row};
 use crate::{
     Api, Call,
-    convert::{self, Converted, Converter, RawIdentifiers, RawSubject},
+    convert::{self, Converter},
     limits,
     status::{Failure, Input},
 };
 
-struct Item {
-    index: usize,
-    write: BatchWriteItem,
-    converted: Converted,
-    /// Whether an earlier item has one of its identifiers.
-    is_duplicate: bool,
+/// The items in progress, by principal, so that no load holds up another principal's batch.
+#[derive(Default)]
+pub struct BatchSlots(Mutex<BTreeMap<Principal, Weak<Semaphore>>>);
+
+impl BatchSlots {
+    fn of(&self, principal: &Principal) -> Arc<Semaphore> {
+        let mut all = ignore_poison(self.0.lock());
+        all.get(principal).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let slots = Arc::new(Semaphore::new(limits::MAX_CONCURRENT_BATCH_WRITES));
+            all.retain(|_, slots| slots.strong_count() > 0);
+            all.insert(principal.clone(), Arc::downgrade(&slots));
+            slots
+        })
+    }
+
+    /// Waits for a batch's turn. Meanwhile, the batch is kept encoded, which takes a twentieth of
+    /// the memory.
+    async fn admit(
+        &self,
+        call: &Call,
+        request: BatchWriteRequest,
+    ) -> Result<(BatchWriteRequest, OwnedSemaphorePermit), Failure> {
+        let slots = self.of(call.caller.principal());
+        // The log entries of a large batch are committed in turn.
+        let count = request.items.len().min(limits::MAX_CONCURRENT_BATCH_WRITES / 4);
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        if let Ok(permit) = Arc::clone(&slots).try_acquire_many_owned(count) {
+            return Ok((request, permit));
+        }
+        let encoded = Zeroizing::new(request.encode_to_vec());
+        drop(request);
+        let Ok(Ok(permit)) =
+            timeout_at(call.deadline.step(), slots.acquire_many_owned(count)).await
+        else {
+            return Err(Unavailable::Overloaded.into());
+        };
+        Ok((BatchWriteRequest::decode(&encoded[..]).map_err(|_| Failure::Panicked)?, permit))
+    }
 }
 
-impl Item {
-    fn opts_in(&self) -> bool {
-        self.write.change.as_ref().is_some_and(|change| !change.opt_in.is_empty())
-    }
+/// The order in which the rows of a batch are written.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    /// Opt-ins come first, so that an item that only opts out wins even through a link.
+    OptIns,
+    Others,
+    /// Opt-outs with a reference can wait for the key that encrypts it.
+    References,
 }
 
 impl Api {
     pub async fn batch_write(
         &self,
-        call: Call,
+        mut call: Call,
         request: BatchWriteRequest,
     ) -> Result<BatchWriteResponse, Failure> {
         if !(1..=limits::MAX_BATCH_WRITES).contains(&request.items.len()) {
@@ -49,82 +92,70 @@ impl Api {
         call.caller.authorize_namespace(&[Permission::OptOut, Permission::OptIn], &namespace)?;
         // An error of the whole call makes clients and load balancers try another node.
         self.authority().ensure_not_cut_off()?;
-        let settings = self.write_converter(&namespace, call.deadline.step()).await?.settings;
-        // Normalizing and hashing a full batch would occupy the runtime for several milliseconds.
-        let api = self.clone();
-        let converted = async move { convert_all(&api.converter(settings), request.items) };
+        let (request, _permit) = self.0.batch_writes.admit(&call, request).await?;
+        // All items share one deadline, even if the caller has set none.
+        call.deadline.requested = Some(call.deadline.step());
         let offload = self.0.batches.of(call.caller.principal().as_str());
-        let items = offload.run(converted).await.map_err(|_| Failure::Panicked)?;
-        let (opt_ins, others): (Vec<_>, Vec<_>) =
-            items.into_iter().partition(|item| item.opts_in() && !item.is_duplicate);
-        let mut results = Vec::new();
-        let mut first_call = call.clone();
-        if !others.is_empty() {
-            // Slow opt-ins must leave time for the opt-outs.
-            let now = Instant::now();
-            first_call.deadline.requested = Some(now + (call.deadline.step() - now) / 2);
-        }
-        for (items, call) in [(opt_ins, first_call), (others, call)] {
-            let writes = items.into_iter().map(|item| {
-                let index = item.index;
-                self.write_item(call.clone(), &namespace, item).map(move |result| (index, result))
-            });
-            results.extend(join_all(writes).await);
-        }
-        results.sort_by_key(|(index, _)| *index);
-        if let Some((_, Err(failure))) = results.first()
-            && results.iter().all(|(_, result)| result.as_ref().is_err_and(concerns_whole_call))
-        {
-            return Err(failure.clone());
-        }
-        let results = results.into_iter().map(|(_, one)| BatchWriteResult {
-            result: Some(one.unwrap_or_else(|failure| ItemResult::Error(failure.into()))),
-        });
-        Ok(BatchWriteResponse { results: results.collect() })
+        let api = self.clone();
+        let written = async move { api.write_items(&call, &namespace, request.items).await };
+        offload.run(written).await.map_err(|_| Failure::Panicked)?
     }
 
-    async fn write_item(
+    async fn write_items(
         &self,
-        call: Call,
+        call: &Call,
         namespace: &Namespace,
-        item: Item,
-    ) -> Result<ItemResult, Failure> {
-        let Item { index, mut write, converted, is_duplicate } = item;
-        let has_opt_outs = write.change.as_ref().is_some_and(|change| {
-            !change.opt_out.is_empty() && ["", namespace.as_str()].contains(&&*change.namespace)
-        });
-        let rejection = complete(&mut write, namespace.as_str())
-            .err()
-            .or(is_duplicate.then_some(Input::BatchDuplicate));
-        if !has_opt_outs && let Some(rejection) = rejection {
-            return Err(rejection.into());
-        }
-        // The call itself has paid for the first item.
-        if index > 0 {
-            call.throttle_call().await?;
-        }
-        let slot = timeout_at(call.deadline.step(), self.0.batch_writes.acquire());
-        let Ok(Ok(_slot)) = slot.await else {
-            return Err(Unavailable::Overloaded.into());
-        };
-        let converted = Some(&converted);
-        match (write.change, rejection) {
-            (Some(mut change), Some(rejection)) => {
-                let identifiers = &RawIdentifiers(mem::take(&mut change.identifiers));
-                let permissions = &[Permission::OptOut, Permission::OptIn];
-                let subject = RawSubject { namespace, identifiers, permissions, converted };
-                Err(Box::pin(self.salvage_opt_outs(&call, &change, subject, rejection.into()))
-                    .await)
+        items: Vec<BatchWriteItem>,
+    ) -> Result<BatchWriteResponse, Failure> {
+        let deadline = call.deadline.step();
+        let converter = self.write_converter(namespace, deadline).await?;
+        let halfway = || Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
+        let (mut ready_at, max_ready_at) = (Instant::now(), halfway());
+        let mut phases = Vec::with_capacity(items.len());
+        let mut rows: BTreeMap<Phase, Vec<Row>> = BTreeMap::new();
+        let (mut named, mut pacer) = (HashSet::with_capacity(items.len()), Pacer::start());
+        let count = items.len();
+        for item in items {
+            let (phase, mut row) = parse_item(item, &converter, &mut named);
+            // The call itself has paid for the first item.
+            if let Some(rate_limiter) = call.rate_limiter()
+                && !phases.is_empty()
+                && row.result.is_none()
+            {
+                match rate_limiter.call(max_ready_at) {
+                    Ok(at) => ready_at = at,
+                    Err(exceeded) => row.result = Some(Err(exceeded.into())),
+                }
             }
-            (Some(change), None) => {
-                let written = self.set_converted_preferences(call, change, converted);
-                written.await.map(ItemResult::Change)
-            }
-            (None, _) => {
-                let link = write.link.unwrap_or_default();
-                self.link_converted_identifiers(call, link, converted).await.map(ItemResult::Link)
-            }
+            rows.entry(phase).or_insert_with(|| Vec::with_capacity(count - phases.len())).push(row);
+            phases.push(phase);
+            pacer.pace().await;
         }
+        if ready_at > Instant::now() {
+            sleep_until(ready_at).await;
+        }
+        let has_one_phase = rows.len() == 1;
+        for (phase, rows) in &mut rows {
+            // Slow opt-ins must leave time for the opt-outs.
+            let is_early = *phase == Phase::OptIns && !has_one_phase;
+            let deadline = if is_early { halfway() } else { deadline };
+            self.write_rows(call, &converter, rows, deadline).await;
+        }
+        let mut results = rows.values().flatten().map(|row| row.result.as_ref()?.as_ref().err());
+        if let Some(Some(first)) = results.clone().next()
+            && results.all(|failure| failure.is_some_and(concerns_whole_call))
+        {
+            return Err(first.clone());
+        }
+        let mut rows: BTreeMap<_, _> =
+            rows.into_iter().map(|(phase, rows)| (phase, rows.into_iter())).collect();
+        let mut results = Vec::with_capacity(count);
+        for row in phases.iter().filter_map(|phase| rows.get_mut(phase)?.next()) {
+            let result =
+                row.into_result().unwrap_or_else(|failure| ItemResult::Error(failure.into()));
+            results.push(BatchWriteResult { result: Some(result) });
+        }
+        Ok(BatchWriteResponse { results })
     }
 }
 
@@ -135,35 +166,51 @@ fn concerns_whole_call(failure: &Failure) -> bool {
     }
 }
 
-/// Copies the namespace and the request ID into the item's change or link.
-fn complete(item: &mut BatchWriteItem, namespace: &str) -> Result<(), Input> {
-    let (own_namespace, request_id) = match (&mut item.change, &mut item.link) {
-        (Some(change), None) => (&mut change.namespace, &mut change.request_id),
-        (None, Some(link)) => (&mut link.namespace, &mut link.request_id),
-        _ => return Err(Input::BatchItemInvalid),
+/// Derives an item's tokens and adds them to `named`. Rejects an item that is malformed or shares a
+/// token with an earlier one, except for its opt-outs.
+fn parse_item(
+    item: BatchWriteItem,
+    converter: &Converter<'_>,
+    named: &mut HashSet<Token>,
+) -> (Phase, Row) {
+    let BatchWriteItem { request_id, change, link } = item;
+    let has_one_request = change.is_some() != link.is_some();
+    let mut row = Row::new(match change {
+        Some(change) => Request::Change(change),
+        None => Request::Link(link.unwrap_or_default()),
+    });
+    let (own_namespace, own_id, phase) = match &mut row.request {
+        Request::Change(change) => {
+            let phase = match (change.opt_in.is_empty(), change.reference.is_empty()) {
+                (false, _) => Phase::OptIns,
+                (true, true) => Phase::Others,
+                (true, false) => Phase::References,
+            };
+            (&change.namespace, &mut change.request_id, phase)
+        }
+        Request::Link(link) => (&link.namespace, &mut link.request_id, Phase::Others),
     };
-    if !request_id.is_empty() || !(own_namespace.is_empty() || own_namespace == namespace) {
-        return Err(Input::BatchItemInvalid);
-    }
-    namespace.clone_into(own_namespace);
-    *request_id = mem::take(&mut item.request_id);
-    Ok(())
-}
+    let is_here = ["", converter.settings.namespace.as_str()].contains(&own_namespace.as_str());
+    let has_own_id = !mem::replace(own_id, request_id).is_empty();
 
-/// Derives the tokens of each item, and finds those that share one with an earlier item. The
-/// handler of an item reports its invalid identifiers.
-fn convert_all(converter: &Converter<'_>, items: Vec<BatchWriteItem>) -> Vec<Item> {
-    let mut named = HashSet::new();
-    let convert = |(index, write): (usize, BatchWriteItem)| {
-        let (tokens, mut stored) = converter.convert(match (&write.change, &write.link) {
-            (Some(change), _) => &change.identifiers,
-            (None, Some(link)) => &link.identifiers,
-            (None, None) => &[],
-        });
-        stored.retain(|one| one.identifier_type != IdentifierType::PLACEHOLDER);
-        let is_duplicate = stored.iter().any(|one| named.contains(&one.token));
-        named.extend(stored.iter().map(|one| one.token));
-        Item { index, write, converted: tokens, is_duplicate }
+    let tokens = converter.lasting_tokens(&row.identifiers.0);
+    let mut stored = match &tokens {
+        Ok(tokens) => convert::writable_tokens(tokens.clone()),
+        Err(_) => converter.valid_tokens(&row.identifiers).unwrap_or_default().0,
     };
-    items.into_iter().enumerate().map(convert).collect()
+    stored.retain(|one| one.identifier_type != IdentifierType::PLACEHOLDER);
+    let is_duplicate = stored.iter().any(|one| named.contains(&one.token));
+    named.extend(stored.iter().map(|one| one.token));
+    row.tokens = Some(tokens);
+
+    if !is_here {
+        row.result = Some(Err(Input::BatchItemInvalid.into()));
+    } else if has_own_id || !has_one_request {
+        row.fail(Input::BatchItemInvalid.into());
+    } else if is_duplicate {
+        row.fail(Input::BatchDuplicate.into());
+    } else {
+        return (phase, row);
+    }
+    (Phase::Others, row)
 }

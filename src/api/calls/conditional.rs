@@ -1,16 +1,18 @@
 //! Conditional preference writes (`if_last_revision`). The precondition ignores changes that the
 //! caller has no permission to see.
+//!
+//! The state machine compares `if_last_revision` with the revision of the subject's last change to
+//! any purpose. A caller with access to only some purposes sees only the last change to those. For
+//! such a caller, the node sends the revision that the state machine expects, and errors report the
+//! revision that the caller can see.
 
-use futures::{TryFutureExt as _, future::Either};
 use refrain_auth::{AccessScope, Permission, Requirement};
-use refrain_authority::{AckLevel, Unavailable};
-use refrain_domain::{Body, CommandOutcome, Rejection, Revision, SetPreference};
+use refrain_authority::Unavailable;
+use refrain_domain::{CommandOutcome, Rejection, Revision, SetPreference};
 use refrain_feed::{FeedError, Head};
-use tokio::time::Instant;
 
+use super::rows::Round;
 use crate::{
-    Api, Call,
-    convert::Converter,
     status::Failure,
     view::{PREFERENCE_PERMISSIONS, View},
 };
@@ -18,109 +20,67 @@ use crate::{
 /// A revision that no subject can have, used to force the `if_last_revision` condition to fail.
 const IMPOSSIBLE_REVISION: Revision = Revision::MAX;
 
-impl Api {
-    /// Writes a preference change.
-    pub fn write_preference<'a>(
-        &'a self,
-        call: &'a Call,
-        deadline: Instant,
-        set: SetPreference,
-        converter: &Converter<'_>,
-        until: AckLevel,
-    ) -> impl Future<Output = Result<CommandOutcome, Failure>> + use<'a> {
-        let (authority, digest) = (self.authority(), Some(converter.settings.digest()));
-        let write = move |body| {
-            authority.write_until(until, &call.caller, body, digest, deadline).err_into()
-        };
-        match set.if_last_revision {
-            None => Either::Left(write(Body::SetPreference(set))),
-            // Boxed to keep the future of an unconditional write small.
-            Some(requested) => Either::Right(Box::pin(
-                self.write_if_unchanged(call, deadline, set, requested, write),
-            )),
-        }
-    }
+/// The precondition of a caller who sees only some purposes.
+#[derive(Clone, Copy)]
+pub struct Condition {
+    requested: Revision,
+    /// The revision of the last change that the caller may see.
+    visible: Revision,
+}
 
-    /// Writes a preference change if the subject's last visible revision is `requested`.
-    ///
-    /// The state machine compares `if_last_revision` with the revision of the subject's last change
-    /// to any purpose. However, a caller with access to only some purposes sees only the revision
-    /// of the last change to those purposes. For such a caller, this method replaces the caller's
-    /// revision in the request with the revision that the state machine expects. Errors report the
-    /// revision that the caller can see.
-    async fn write_if_unchanged<F: Future<Output = Result<CommandOutcome, Failure>>>(
-        &self,
-        call: &Call,
-        deadline: Instant,
-        mut set: SetPreference,
+impl Condition {
+    /// Restates a failed precondition in the caller's terms. Returns `false` if another write came
+    /// between the read and this write, which must then be repeated.
+    pub fn restate(self, written: &mut Result<CommandOutcome, Failure>) -> bool {
+        let Self { requested, visible } = self;
+        let is_changed = |rejection: &Rejection| rejection.reason() == "SUBJECT_CHANGED";
+        match written {
+            Err(Failure::Rejected(rejection)) if is_changed(rejection) => {
+                *rejection = Rejection::SubjectChanged { asked: requested, last: visible };
+                return visible != requested;
+            }
+            Ok(CommandOutcome::OptOuts { recorded, refusal, .. }) if is_changed(refusal) => {
+                let last = if visible == requested { recorded.revision } else { visible };
+                *refusal = Rejection::SubjectChanged { asked: requested, last };
+            }
+            Ok(_) | Err(_) => {}
+        }
+        true
+    }
+}
+
+impl Round<'_> {
+    /// Replaces a command's precondition, if the caller sees only some purposes.
+    pub(super) async fn translate_condition(
+        &mut self,
+        set: &mut SetPreference,
         requested: Revision,
-        write: impl Fn(Body) -> F,
-    ) -> Result<CommandOutcome, Failure> {
-        let purposes = [&set.denied[..], &set.opt_in].concat();
-        let view = View::new(&call.caller, PREFERENCE_PERMISSIONS, purposes);
-        if view.sees_all_purposes(Some(&set.namespace)) {
-            return write(Body::SetPreference(set)).await;
+    ) -> Result<Option<Condition>, Failure> {
+        let (api, caller, namespace) = (self.api, &self.call.caller, &set.namespace);
+        let view =
+            View::new(caller, PREFERENCE_PERMISSIONS, [&set.denied[..], &set.opt_in].concat());
+        if view.sees_all_purposes(Some(namespace)) {
+            return Ok(None);
         }
-        loop {
-            let revisions = self.last_change_revisions(call, deadline, &set, &view);
-            let (last, visible) = revisions.await?;
-            // Submit the write even if the precondition fails. The request may be a retry of a
-            // write that was already applied, and only the state machine can detect that.
-            let satisfied = visible == requested;
-            set.if_last_revision = Some(if satisfied { last } else { IMPOSSIBLE_REVISION });
-            let body = Body::SetPreference(set.clone());
-            let is_changed = |rejection: &Rejection| rejection.reason() == "SUBJECT_CHANGED";
-            return match write(body).await {
-                // Another write landed between the read and this write; retry.
-                Err(Failure::Rejected(rejection)) if satisfied && is_changed(&rejection) => {
-                    continue;
-                }
-                Err(Failure::Rejected(rejection)) if is_changed(&rejection) => {
-                    Err(Rejection::SubjectChanged { asked: requested, last: visible }.into())
-                }
-                Ok(CommandOutcome::OptOuts { recorded, purposes, refusal: rejection })
-                    if is_changed(&rejection) =>
-                {
-                    let last = if satisfied { recorded.revision } else { visible };
-                    Ok(CommandOutcome::OptOuts {
-                        recorded,
-                        purposes,
-                        refusal: Rejection::SubjectChanged { asked: requested, last },
-                    })
-                }
-                other => other,
-            };
-        }
-    }
-
-    /// Returns two revisions for the subject: its last change, and the last change that the caller
-    /// is allowed to see.
-    async fn last_change_revisions(
-        &self,
-        call: &Call,
-        deadline: Instant,
-        set: &SetPreference,
-        view: &View,
-    ) -> Result<(Revision, Revision), Failure> {
-        let opts_in = !set.has_opt_out();
-        let permission = if opts_in { Permission::OptIn } else { Permission::OptOut };
-        let (namespace, tokens) = (&set.namespace, &set.tokens);
-        let read = self.read_with_deadline(
-            call,
-            deadline,
-            Requirement::within(permission, namespace, AccessScope::Any),
-            |state, _| Ok(state.last_revisions(namespace, tokens)),
-        );
-        let last = read.await?;
-        let newest = last.iter().map(|(_, revision)| *revision).max();
+        let permission = if set.has_opt_out() { Permission::OptOut } else { Permission::OptIn };
+        let requirement = Requirement::within(permission, namespace, AccessScope::Any);
+        api.authority().authorize(caller, &requirement.into())?;
+        self.catch_up().await?;
+        let last =
+            api.authority().with_local_state(|state| state.last_revisions(namespace, &set.tokens));
+        let newest = last.iter().map(|(_, revision)| *revision).max().unwrap_or_default();
         let heads = last.into_iter().map(|(token, revision)| Head { token, revision });
-        let visible = self.last_visible_revision(view, namespace, heads.collect(), deadline);
+        let visible = api.last_visible_revision(&view, namespace, heads.collect(), self.deadline);
         let visible = visible.await.map_err(|end| match end {
             // The events are only temporarily missing. This node installed a snapshot and is still
             // fetching the older events from its peers.
             FeedError::Compacted { .. } => Failure::from(Unavailable::Replaying),
             end => end.into(),
         })?;
-        Ok((newest.unwrap_or_default(), visible))
+        // Submit the write even if the precondition fails. The request may be a retry of a write
+        // that was already applied, and only the state machine can detect that.
+        set.if_last_revision =
+            Some(if visible == requested { newest } else { IMPOSSIBLE_REVISION });
+        Ok(Some(Condition { requested, visible }))
     }
 }

@@ -2,68 +2,43 @@
 //! valid opt-outs in it are still recorded. An error in an unrelated field must never cause an
 //! opt-out to be lost.
 
-use refrain_domain::{
-    Body, CommandOutcome, PurposeName, Rejection, ServiceName, SetPreference, Signal, SubjectToken,
-};
+use refrain_domain::{CommandOutcome, PurposeName, Rejection, ServiceName, SetPreference, Signal};
 use refrain_proto::v1::{Identifier, SetPreferencesRequest};
 
+use super::rows::Round;
 use crate::{
-    Api, Call,
-    convert::{self, Converter, RawSubject},
-    limits,
+    convert, limits,
     status::{Failure, OptOutsTaken},
 };
 
-impl Api {
-    /// Tries to record the valid opt-outs in a failed request. Returns `failure`, with details of
-    /// any opt-outs that were recorded.
-    pub async fn salvage_opt_outs(
-        &self,
-        call: &Call,
-        request: &SetPreferencesRequest,
-        subject: RawSubject<'_>,
-        failure: Failure,
-    ) -> Failure {
-        let rejected = matches!(
-            failure,
-            Failure::Rejected(_)
-                | Failure::Input(_)
-                | Failure::Denied(_)
-                | Failure::Unavailable(refrain_authority::Unavailable::SealingKeyChanged)
-        );
-        if !rejected {
-            return failure;
-        }
-        let deadline = call.deadline.step();
-        let written = self.with_converter(call, subject, deadline, |converter| async move {
-            let (tokens, positions) = converter.valid_tokens(subject.identifiers)?;
-            let set = self.valid_opt_outs(request, tokens, subject.identifiers, &converter).await?;
-            let requested = set.denied.clone();
-            let written =
-                self.write_converted(call, &converter, Body::SetPreference(set), deadline);
-            Ok((written.await?, requested, positions))
-        });
-        let (recorded, purposes, positions) = match written.await {
-            Ok(
-                (CommandOutcome::Preference(recorded), purposes, positions)
-                | (CommandOutcome::OptOuts { recorded, purposes, .. }, _, positions),
-            ) => (recorded, purposes, positions),
-            Err(unknown @ Failure::Unknown(_)) => return unknown,
+/// The valid parts of a failed request.
+pub struct SentOptOuts {
+    purposes: Vec<PurposeName>,
+    /// The positions of the identifiers, counted from 1.
+    positions: Vec<usize>,
+}
+
+impl SentOptOuts {
+    /// Adds the opt-outs that were recorded to the failure of a request with `total` identifiers.
+    pub fn report(self, failure: Failure, outcome: CommandOutcome, total: usize) -> Failure {
+        let (recorded, purposes) = match outcome {
+            CommandOutcome::Preference(recorded) => (recorded, self.purposes),
+            CommandOutcome::OptOuts { recorded, purposes, .. } => (recorded, purposes),
             _ => return failure,
         };
-        let total = subject.identifiers.len();
-        OptOutsTaken::wrap_some(failure, &recorded, &purposes, &positions, total)
+        OptOutsTaken::wrap_some(failure, &recorded, &purposes, &self.positions, total)
     }
+}
 
+impl Round<'_> {
     /// Builds an opt-out command from the valid parts of a request. Fails unless the request has at
-    /// least one valid purpose.
-    async fn valid_opt_outs(
+    /// least one valid identifier and purpose.
+    pub(super) async fn convert_opt_outs(
         &self,
         request: &SetPreferencesRequest,
-        tokens: Vec<SubjectToken>,
         identifiers: &[Identifier],
-        converter: &Converter<'_>,
-    ) -> Result<SetPreference, Rejection> {
+    ) -> Result<(SetPreference, SentOptOuts), Rejection> {
+        let (tokens, positions) = self.converter.valid_tokens(identifiers)?;
         let mut opt_out: Vec<PurposeName> = Vec::new();
         for name in request.opt_out.iter().take(limits::MAX_PURPOSES_PER_REQUEST) {
             let name = PurposeName::parse(name).ok();
@@ -78,19 +53,20 @@ impl Api {
             _ if request.channel != 0 => Signal::Operator,
             _ => Signal::User,
         };
-        Ok(SetPreference {
+        let set = SetPreference {
             expressed_at: request.expressed_at.and_then(|at| convert::time(&at).ok()),
             service: ServiceName::parse(&request.service).unwrap_or_else(|_| ServiceName::none()),
-            children: converter.child_tokens(identifiers).await,
+            children: self.converter.child_tokens(identifiers).await,
             // Generate a new request ID, so that the caller can reuse its original ID for the
             // corrected request.
             ..SetPreference::new_opt_out(
-                self.request_id("")?,
-                converter.settings.namespace.clone(),
+                self.api.request_id("")?,
+                self.namespace().clone(),
                 tokens,
-                opt_out,
+                opt_out.clone(),
                 signal,
             )
-        })
+        };
+        Ok((set, SentOptOuts { purposes: opt_out, positions }))
     }
 }

@@ -1,25 +1,41 @@
 //! Preference writes: opt-outs, opt-ins and combined updates.
 
-use std::mem;
-
 use futures::TryFutureExt as _;
-use refrain_auth::Permission;
-use refrain_authority::AckLevel;
 use refrain_domain::{
-    Access, Channel, CommandOutcome, Millis, Namespace, Rejection, ServiceName, SetPreference,
+    Access, Channel, CommandOutcome, Millis, PurposeName, Rejection, RequestId, ServiceName,
+    SetPreference, SubjectToken,
 };
 use refrain_proto::v1::{
     Evidence, Identifier, IdentifierWarning, SetOptInRequest, SetOptInResponse, SetOptOutRequest,
     SetOptOutResponse, SetPreferencesRequest, SetPreferencesResponse,
+    batch_write_result::Result as Response,
 };
-use tokio::time::Instant;
 
+use super::{
+    conditional::Condition,
+    rows::{Request, Round, Tokens},
+};
 use crate::{
     Api, Call,
-    convert::{self, Converted, Converter, RawIdentifiers, RawSubject, responses},
+    convert::{self, responses},
     limits,
     status::{Failure, Input, OptOutsTaken},
 };
+
+/// The part of a converted change that its response needs.
+pub struct SentChange {
+    pub returns_at_commit: bool,
+    request_id: RequestId,
+    service: ServiceName,
+    /// The opt-outs, followed by the opt-ins.
+    purposes: Vec<PurposeName>,
+    /// The tokens of the event, if the response needs the decisions for them.
+    recorded: Vec<SubjectToken>,
+    may_be_outranked: bool,
+    warnings: Vec<IdentifierWarning>,
+    confirmation_path: String,
+    condition: Option<Condition>,
+}
 
 impl Api {
     pub fn set_opt_out(
@@ -85,88 +101,98 @@ impl Api {
 
     /// Records a combination of opt-outs and opt-ins for a subject. Even if the call returns an
     /// error, any valid opt-outs in the request are still recorded.
-    pub fn set_preferences(
+    pub async fn set_preferences(
         &self,
         call: Call,
         request: SetPreferencesRequest,
-    ) -> impl Future<Output = Result<SetPreferencesResponse, Failure>> + Send {
-        self.set_converted_preferences(call, request, None)
-    }
-
-    /// Branches that a plain opt-out does not take are boxed, to keep the future small.
-    pub(super) async fn set_converted_preferences(
-        &self,
-        call: Call,
-        mut request: SetPreferencesRequest,
-        converted: Option<&Converted>,
     ) -> Result<SetPreferencesResponse, Failure> {
-        let identifiers = RawIdentifiers(mem::take(&mut request.identifiers));
-        let subject = RawSubject {
-            namespace: &convert::namespace(&request.namespace)?,
-            identifiers: &identifiers,
-            permissions: &[Permission::OptOut, Permission::OptIn],
-            converted,
-        };
-        let deadline = call.deadline.step();
-        let written = self.with_converter(&call, subject, deadline, |converter| {
-            self.try_set_preferences(&call, &request, &identifiers, converter, deadline)
-        });
-        let failure = match written.await {
-            Err(failure) if !request.opt_out.is_empty() => failure,
-            response => return response,
-        };
-        Err(Box::pin(self.salvage_opt_outs(&call, &request, subject, failure)).await)
+        match self.write_row(&call, Request::Change(request)).await? {
+            Response::Change(response) => Ok(response),
+            Response::Link(_) | Response::Error(_) => Err(Failure::Panicked),
+        }
     }
+}
 
-    async fn try_set_preferences(
-        &self,
-        call: &Call,
+impl Round<'_> {
+    /// Branches that a plain opt-out does not take are boxed, to keep the future small.
+    pub(super) async fn convert_change(
+        &mut self,
         request: &SetPreferencesRequest,
         identifiers: &[Identifier],
-        converter: Converter<'_>,
-        deadline: Instant,
-    ) -> Result<SetPreferencesResponse, Failure> {
+        tokens: Tokens,
+    ) -> Result<(SetPreference, SentChange), Failure> {
         let channel = checked_channel(request)?;
         let service = ServiceName::parse(&request.service)?;
-        let mut warnings = self.review_change(&converter, &service, identifiers, request)?;
-        if request.confirm {
-            let requested =
-                self.request_confirmation(call, request, identifiers, &converter, deadline);
-            return Ok(SetPreferencesResponse { warnings, ..Box::pin(requested).await? });
-        }
+        let mut warnings = self.review_change(&service, identifiers, request)?;
+        let (mut set, confirmation_path) = if request.confirm {
+            Box::pin(self.convert_unconfirmed(request, identifiers.len(), tokens)).await?
+        } else {
+            let set =
+                self.preference_command(request, identifiers, tokens, (&service, channel)).await?;
+            self.api.warn_of_marks(self.namespace(), set.recorded_tokens(), &mut warnings);
+            (set, String::new())
+        };
+        let condition = match set.if_last_revision {
+            Some(requested) => Box::pin(self.translate_condition(&mut set, requested)).await?,
+            None => None,
+        };
+        let may_be_outranked =
+            set.has_opt_out() && set.expressed_at.is_some_and(|at| self.is_old(at));
+        let needs_read = may_be_outranked || !set.opt_in.is_empty();
+        let sent = SentChange {
+            returns_at_commit: request.return_at_commit && !request.confirm,
+            request_id: set.request_id,
+            service,
+            purposes: [&set.denied[..], &set.opt_in].concat(),
+            recorded: if needs_read { set.recorded_tokens().to_vec() } else { Vec::new() },
+            may_be_outranked,
+            warnings,
+            confirmation_path,
+            condition,
+        };
+        Ok((set, sent))
+    }
+
+    async fn preference_command(
+        &mut self,
+        request: &SetPreferencesRequest,
+        identifiers: &[Identifier],
+        tokens: Tokens,
+        (service, channel): (&ServiceName, Option<Channel>),
+    ) -> Result<SetPreference, Failure> {
+        let (api, converter) = (self.api, self.converter);
         // There is no need to check here that evidence and opt-ins come together. Domain validation
         // rejects a request that has one without the other.
         let reference = (!request.reference.trim().is_empty())
             .then(|| Evidence { statement: request.reference.clone(), ..Evidence::default() });
         let evidence = match request.evidence.clone().or(reference) {
-            Some(evidence) => Some(Box::pin(self.encrypt_evidence(evidence, deadline)).await?),
+            Some(evidence) => Some(Box::pin(api.encrypt_evidence(evidence, self.deadline)).await?),
             None => None,
         };
         let list = convert::optional_list(&request.list)?;
-        let namespace = &converter.settings.namespace;
         let affects_opt_outs = !request.opt_out.is_empty() || list.is_some();
-        let tokens = converter.preference_tokens(identifiers, affects_opt_outs)?;
+        let tokens = convert::preference_tokens(tokens?, affects_opt_outs);
         let children = if affects_opt_outs {
             converter.child_tokens(identifiers).await
         } else {
             converter.child_tokens_for_linking(identifiers).await
         };
-        let purposes = convert::purposes(request.opt_out.iter().chain(&request.opt_in))?;
-        let (opt_out, opt_in) = purposes.split_at(request.opt_out.len());
+        let mut denied = convert::purposes(request.opt_out.iter().chain(&request.opt_in))?;
+        let opt_in = denied.split_off(request.opt_out.len());
         let signal = convert::signal(request.signal)?;
         let expressed_at = request.expressed_at.as_ref().map(convert::time).transpose()?;
-        let (id, opaque_key) = self.idempotency_key(call, &request.request_id)?;
+        let (id, opaque_key) = api.idempotency_key(self.call, &request.request_id)?;
         let request_id = if opt_in.is_empty() {
-            self.request_id(id)?
+            api.request_id(id)?
         } else {
-            Box::pin(self.linearizable_request_id(id, call.deadline.arrived_at, deadline)).await?
+            self.linearizable_request_id(id).await?
         };
-        let set = SetPreference {
+        Ok(SetPreference {
             request_id,
-            namespace: namespace.clone(),
+            namespace: self.namespace().clone(),
             tokens,
-            denied: opt_out.to_vec(),
-            opt_in: opt_in.to_vec(),
+            denied,
+            opt_in,
             signal,
             schema_version: request.schema_version,
             min_revision: request.min_revision,
@@ -182,58 +208,23 @@ impl Api {
             list,
             opaque_key,
             channel,
-        };
-        self.warn_of_marks(namespace, set.recorded_tokens(), &mut warnings);
-        let may_be_outranked =
-            !opt_out.is_empty() && expressed_at.is_some_and(|at| self.is_old(at));
-        let needs_read = may_be_outranked || !opt_in.is_empty();
-        let recorded = if needs_read { set.recorded_tokens().to_vec() } else { Vec::new() };
-        let written = self
-            .write_preference(
-                call,
-                deadline,
-                set,
-                &converter,
-                AckLevel::requested(request.return_at_commit),
-            )
-            .await;
-        self.record_write_usage(&service, request.schema_version, &purposes, &written);
-        let response = self.preferences_response(
-            call,
-            convert::response_request_id(&request.request_id, request_id),
-            namespace,
-            written?,
-            request.receipt,
-        );
-        let mut response = response.await?;
-        let subject = (namespace, &recorded[..]);
-        if !opt_in.is_empty() {
-            let remaining = self.remaining_opt_outs(call, subject, opt_in, response.revision);
-            response.remaining_opt_outs = Box::pin(remaining).await;
-        }
-        if may_be_outranked {
-            let outranked =
-                self.outranked_purposes(call, subject, (opt_out, opt_in), response.revision);
-            response.outranked_purposes = Box::pin(outranked).await;
-        }
-        Ok(SetPreferencesResponse { warnings, effective: !request.return_at_commit, ..response })
+        })
     }
 
     /// Returns whether `at` can be old enough to backdate an opt-out. That takes a minute by the
     /// leader's clock, so half a minute leaves room for clock skew.
     fn is_old(&self, at: Millis) -> bool {
-        at.0.saturating_add(30_000) < self.authority().time_for_ids().0
+        at.0.saturating_add(30_000) < self.api.authority().time_for_ids().0
     }
 
     /// Returns the warnings for a change. Only an opt-in can be rejected for its types.
     fn review_change(
         &self,
-        converter: &Converter<'_>,
         service: &ServiceName,
         identifiers: &[Identifier],
         request: &SetPreferencesRequest,
     ) -> Result<Vec<IdentifierWarning>, Rejection> {
-        let mut review = self.review(&converter.settings, service);
+        let mut review = self.api.review(&self.converter.settings, service);
         if request.opt_in.is_empty() {
             Ok(review.add(identifiers, Access::Write).warnings())
         } else {
@@ -243,44 +234,57 @@ impl Api {
         }
     }
 
-    /// Builds the response for a committed preference change.
-    pub async fn preferences_response(
-        &self,
-        call: &Call,
-        request_id: String,
-        namespace: &Namespace,
-        outcome: CommandOutcome,
-        receipt: bool,
-    ) -> Result<SetPreferencesResponse, Failure> {
-        let done = match outcome {
+    /// Builds the response to a change. Returns `None` if the change must be sent again.
+    pub(super) async fn respond_to_change(
+        &mut self,
+        request: &SetPreferencesRequest,
+        sent: SentChange,
+        mut written: Result<CommandOutcome, Failure>,
+    ) -> Result<Option<SetPreferencesResponse>, Failure> {
+        if sent.condition.is_some_and(|condition| !condition.restate(&mut written)) {
+            return Ok(None);
+        }
+        let api = self.api;
+        api.record_write_usage(&sent.service, request.schema_version, &sent.purposes, &written);
+        let done = match written? {
             CommandOutcome::Preference(done) => done,
             CommandOutcome::OptOuts { recorded, purposes, refusal: rejection } => {
                 return Err(OptOutsTaken::wrap(rejection.into(), &recorded, &purposes));
             }
             _ => return Err(Failure::Panicked),
         };
-        // The write is committed, so a failure to create the receipt must not fail the call.
-        let (receipt, receipt_missing) = if receipt {
-            Box::pin(self.receipt_for_write(call, namespace, &done)).await
-        } else {
-            (None, String::new())
-        };
-        Ok(SetPreferencesResponse {
+        let mut response = SetPreferencesResponse {
             event_id: done.event_id.to_string(),
             revision: done.revision,
             changed: done.changed,
             received_at: Some(responses::timestamp(done.received_at)),
-            request_id,
-            receipt,
-            receipt_missing,
-            confirmation_path: String::new(),
-            warnings: Vec::new(),
+            request_id: convert::response_request_id(&request.request_id, sent.request_id),
+            receipt: None,
+            receipt_missing: String::new(),
+            confirmation_path: sent.confirmation_path,
+            warnings: sent.warnings,
             remaining_opt_outs: Vec::new(),
             outranked_purposes: Vec::new(),
             committed: true,
-            effective: true,
+            effective: !sent.returns_at_commit,
             joined_accounts: done.joined_accounts,
-        })
+        };
+        // The write is committed, so a failure to create the receipt must not fail the call.
+        if request.receipt {
+            (response.receipt, response.receipt_missing) =
+                Box::pin(api.receipt_for_write(self.call, self.namespace(), &done)).await;
+        }
+        if !sent.recorded.is_empty() && self.can_read_after(done.revision).await {
+            let (opt_out, opt_in) = sent.purposes.split_at(request.opt_out.len());
+            if !opt_in.is_empty() {
+                response.remaining_opt_outs = self.remaining_opt_outs(&sent.recorded, opt_in);
+            }
+            if sent.may_be_outranked {
+                response.outranked_purposes =
+                    self.outranked_purposes(&sent.recorded, opt_out, opt_in);
+            }
+        }
+        Ok(Some(response))
     }
 }
 

@@ -151,7 +151,6 @@ impl Api {
             namespace: &signal.namespace,
             identifiers: &signal.identifiers,
             permissions: &[Permission::OptOut],
-            converted: None,
         };
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let command = self.signal_command(call, signal, &converter, is_partial);

@@ -177,7 +177,9 @@ impl Api {
             }));
         }
         let (mut response, mut first_row) = (v1::AppendOptOutsResponse::default(), 0);
-        for rows in ImportRow::split(rows) {
+        for rows in
+            self.authority().with_local_state(|state| ImportRow::split(rows, state, &namespace))
+        {
             let body = Body::AppendRows(AppendRows {
                 namespace: namespace.clone(),
                 list: list.clone(),

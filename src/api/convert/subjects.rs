@@ -2,7 +2,7 @@
 //!
 //! Tokens depend on the namespace's settings, and a node's copy of those can be stale. A read
 //! therefore derives its tokens from the state that answers it ([`Api::tokens_at`]). A write uses
-//! the local settings, which the state machine verifies ([`Api::with_converter`]).
+//! the local settings, which the state machine verifies (see [`Staleness`]).
 
 use std::ops::Deref;
 
@@ -63,6 +63,23 @@ pub fn writable_tokens(mut tokens: Vec<SubjectToken>) -> Vec<SubjectToken> {
     tokens
 }
 
+/// Returns [`writable_tokens`], followed by the ambiguous tokens. Opt-outs can be stored under
+/// those, so the state machine needs them to detect changes made since the caller's last read. The
+/// token of all zero-padded spellings stores only opt-outs.
+pub fn preference_tokens(
+    mut tokens: Vec<SubjectToken>,
+    affects_opt_outs: bool,
+) -> Vec<SubjectToken> {
+    assign_write_roles(&mut tokens);
+    for subject in tokens.iter_mut().filter(|one| one.identifier_type == IdentifierType::PADDED) {
+        if !affects_opt_outs && subject.role == TokenRole::Alternate {
+            subject.role = TokenRole::Ambiguous;
+        }
+    }
+    tokens.sort_by_key(|subject| subject.role == TokenRole::Ambiguous);
+    tokens
+}
+
 /// Makes alias tokens writable. An identifier that was given as a `sha256_email`, for example, gets
 /// its `email` token as the primary one, under which it is linked and listed.
 fn assign_write_roles(tokens: &mut [SubjectToken]) {
@@ -106,18 +123,10 @@ fn convert_valid<'a>(
 }
 
 /// Derives the tokens of a write from one version of a namespace's settings.
+#[derive(Clone)]
 pub struct Converter<'a> {
     api: &'a Api,
     pub settings: TokenSettings,
-    /// The tokens of the write's subject, if they were derived in advance.
-    subject: Option<Vec<SubjectToken>>,
-}
-
-/// The subject of one write in a batch, whose tokens were derived in advance.
-pub struct Converted {
-    settings: TokenSettings,
-    /// `None` if an identifier is invalid.
-    tokens: Option<Vec<SubjectToken>>,
 }
 
 impl Converter<'_> {
@@ -137,7 +146,11 @@ impl Converter<'_> {
         self.api.authority().with_local_state(|state| state.is_stored(subject))
     }
 
-    fn lasting_tokens<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
+    /// Derives the tokens of a write, which [`writable_tokens`] or [`preference_tokens`] selects from.
+    pub fn lasting_tokens<'i, I>(
+        &self,
+        identifiers: &'i [I],
+    ) -> Result<Vec<SubjectToken>, Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
@@ -150,24 +163,9 @@ impl Converter<'_> {
         Ok(tokens)
     }
 
-    /// Derives the tokens of a write in advance. Also returns those that it may store, even if
-    /// some identifiers are invalid.
-    pub fn convert(&self, identifiers: &[Identifier]) -> (Converted, Vec<SubjectToken>) {
-        let tokens = self.lasting_tokens(identifiers).ok();
-        let stored = match &tokens {
-            Some(tokens) => writable_tokens(tokens.clone()),
-            None => self.valid_tokens(identifiers).unwrap_or_default().0,
-        };
-        (Converted { settings: self.settings.clone(), tokens }, stored)
-    }
-
-    fn subject_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        self.subject.clone().map_or_else(|| self.lasting_tokens(identifiers), Ok)
-    }
-
     /// Returns the tokens under which a change is stored.
     pub fn write_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        Ok(writable_tokens(self.subject_tokens(identifiers)?))
+        Ok(writable_tokens(self.lasting_tokens(identifiers)?))
     }
 
     /// Returns the tokens to erase. Processing reports can name a spelling that has no records.
@@ -195,31 +193,11 @@ impl Converter<'_> {
             self.lasting_tokens(some)
         });
         if tokens.is_empty() {
-            // `with_converter` tries again after this error if the phone country was stale.
+            // The write is repeated after this error if the phone country was stale.
             let why = "none of the identifiers is valid";
             return Err(Rejection::IdentifierInvalid { why });
         }
         Ok((writable_tokens(tokens), positions))
-    }
-
-    /// Returns [`Self::write_tokens`], followed by the ambiguous tokens. Opt-outs can be stored
-    /// under those, so the state machine needs them to detect changes made since the caller's last
-    /// read. The token of all zero-padded spellings stores only opt-outs.
-    pub fn preference_tokens(
-        &self,
-        identifiers: &[Identifier],
-        affects_opt_outs: bool,
-    ) -> Result<Vec<SubjectToken>, Rejection> {
-        let mut tokens = self.subject_tokens(identifiers)?;
-        assign_write_roles(&mut tokens);
-        for subject in tokens.iter_mut().filter(|one| one.identifier_type == IdentifierType::PADDED)
-        {
-            if !affects_opt_outs && subject.role == TokenRole::Alternate {
-                subject.role = TokenRole::Ambiguous;
-            }
-        }
-        tokens.sort_by_key(|subject| subject.role == TokenRole::Ambiguous);
-        Ok(tokens)
     }
 
     /// Returns the subject's tokens for each child namespace, so that an opt-out is also recorded
@@ -278,7 +256,33 @@ pub struct RawSubject<'a> {
     pub identifiers: &'a RawIdentifiers,
     /// The caller needs one of these permissions in the namespace.
     pub permissions: &'static [Permission],
-    pub converted: Option<&'a Converted>,
+}
+
+/// The likelihood that a write was rejected because this node's settings were stale.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Staleness {
+    Possible,
+    Certain,
+}
+
+impl Staleness {
+    pub fn of(rejection: &Rejection, identifiers: &RawIdentifiers) -> Option<Self> {
+        match rejection.reason() {
+            "SETTINGS_CHANGED" => Some(Self::Certain),
+            "IDENTIFIER_TYPE_UNDECLARED" => Some(Self::Possible),
+            "IDENTIFIER_INVALID"
+                if identifiers.depend_on_country() || identifiers.depend_on_parent() =>
+            {
+                Some(Self::Possible)
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether the write should be repeated with the current settings.
+    pub fn is_confirmed(self, used: &Converter<'_>, current: &Converter<'_>) -> bool {
+        self == Self::Certain || used.settings.digest() != current.settings.digest()
+    }
 }
 
 impl Api {
@@ -294,7 +298,7 @@ impl Api {
     }
 
     pub fn converter(&self, settings: TokenSettings) -> Converter<'_> {
-        Converter { api: self, settings, subject: None }
+        Converter { api: self, settings }
     }
 
     /// Returns a converter with this node's settings, which may be stale.
@@ -357,33 +361,20 @@ impl Api {
     {
         let namespace = subject.namespace;
         call.caller.authorize_namespace(subject.permissions, namespace)?;
-        let mut converter = match subject.converted {
-            Some(Converted { settings, tokens }) => {
-                Converter { api: self, settings: settings.clone(), subject: tokens.clone() }
-            }
-            None => self.write_converter(namespace, deadline).await?,
-        };
+        let mut converter = self.write_converter(namespace, deadline).await?;
         loop {
-            let digest = converter.settings.digest();
-            let rejection = match write(converter).await {
+            let rejection = match write(converter.clone()).await {
                 Err(Failure::Rejected(rejection)) => rejection,
                 result => return result,
             };
-            let is_outdated = match rejection.reason() {
-                "SETTINGS_CHANGED" => true,
-                "IDENTIFIER_TYPE_UNDECLARED" => false,
-                "IDENTIFIER_INVALID"
-                    if subject.identifiers.depend_on_country()
-                        || subject.identifiers.depend_on_parent() =>
-                {
-                    false
-                }
-                _ => return Err(rejection.into()),
+            let Some(staleness) = Staleness::of(&rejection, subject.identifiers) else {
+                return Err(rejection.into());
             };
-            converter = self.current_converter(namespace, deadline).await?;
-            if !is_outdated && converter.settings.digest() == digest {
+            let current = self.current_converter(namespace, deadline).await?;
+            if !staleness.is_confirmed(&converter, &current) {
                 return Err(rejection.into());
             }
+            converter = current;
         }
     }
 

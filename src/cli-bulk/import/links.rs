@@ -7,17 +7,17 @@ use std::{
 };
 
 use clap::{Arg, ArgGroup, Args, builder::Resettable};
-use futures::{StreamExt as _, TryFutureExt as _, stream};
+use futures::{StreamExt as _, stream};
 use refrain_cli_client::{
     CommandError, CommandFuture, CommandResult, Output, PhoneCountry, Session, TableArgs, exit,
     list_failure, open_list, pluralize, warn,
 };
-use refrain_client::{Error, Written};
+use refrain_client::{Client, Error, Written};
 use refrain_domain::{Region, escaped};
 use refrain_lists::{
     Line, Mapping, Remark, Table, TableError, columns::is_placeholder, parse_region, shell_word,
 };
-use refrain_proto::v1::{BatchWriteItem, LinkIdentifiersRequest, identifier::Form};
+use refrain_proto::v1::{BatchWriteItem, Identifier, LinkIdentifiersRequest, identifier::Form};
 use serde_json::{Value, json};
 
 use super::{
@@ -26,7 +26,7 @@ use super::{
     rows::{Read, spawn_reader},
 };
 use crate::{
-    batch_writer::{BatchWriter, CONCURRENT_ROWS},
+    batch_writer::{BATCH_ROWS, CONCURRENT_BATCHES, write_batch},
     level,
     mapping::read_file,
 };
@@ -42,9 +42,10 @@ pub struct LinkFileArgs {
     /// Link the identifiers in each row of a list, or `-` for standard input
     ///
     /// Accepts the formats of `refrain import`, with one person per row. Each row with a
-    /// problem is reported, and the exit status is then 65. An old file restores links that were
-    /// removed since. Account IDs are read only with `--column account=NAME`. JSON output has the
-    /// first 100 `notes` of each kind, and counts the others in `omitted_notes`.
+    /// problem is reported, and the exit status is then 65. So it is if more than a tenth of the
+    /// identifiers are left out as placeholders. An old file restores links that were removed
+    /// since. Account IDs are read only with `--column account=NAME`. JSON output has the first 100
+    /// `notes` of each kind, and counts the others in `omitted_notes`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["SubjectArgs", "request_id"])]
     pub file: Option<PathBuf>,
 
@@ -141,33 +142,37 @@ impl LinkFileArgs {
             })
         });
         let mut joins = AccountJoins::default();
-        let writer = BatchWriter::new(session.client.clone());
-        let results = lines.map(|(mut line, region)| {
-            if let Line::Row(_, row, _) = &mut line {
+        let rows = lines.map(|(mut line, region)| {
+            let mut earlier = None;
+            if let Line::Row(number, row, _) = &mut line {
                 row.identifiers.retain(|one| !types.is_group(&one.r#type));
-            }
-            let earlier = match &line {
-                Line::Row(number, row, _) if self.dry_run => joins.add(*number, &row.identifiers),
-                _ => None,
-            };
-            link(line, region, (!self.dry_run).then_some(&writer)).map_ok(move |mut result| {
-                if let Some(earlier) = earlier {
-                    result.join = Some(format!(
-                        "may join another account with that of line {earlier}; remove an address \
-                         that different people share"
-                    ));
+                if self.dry_run {
+                    earlier = joins.add(*number, &row.identifiers);
                 }
-                result
-            })
+            }
+            let join = earlier.map(|earlier| {
+                format!(
+                    "may join another account with that of line {earlier}; remove an address that \
+                     different people share"
+                )
+            });
+            LineResult { join, ..plan(line, region) }
         });
-        let mut results = results.buffered(CONCURRENT_ROWS);
+        let batches = rows.ready_chunks(BATCH_ROWS).map(|rows| {
+            let client = (!self.dry_run).then(|| session.client.clone());
+            // A task keeps running while the results before its own are printed.
+            tokio::spawn(link(rows, client))
+        });
+        let mut batches = batches.buffered(CONCURRENT_BATCHES);
         let mut summary = Summary::default();
-        while let Some(result) = results.next().await {
-            let advise =
-                |error: CommandError| error.advise("it is safe to send the whole file again");
-            summary.add(result.map_err(advise)?, output);
+        while let Some(results) = batches.next().await {
+            for result in results.map_err(io::Error::from)? {
+                let advise =
+                    |error| link_failure(error).advise("it is safe to send the whole file again");
+                summary.add(result.map_err(advise)?, output);
+            }
         }
-        drop(results);
+        drop(batches);
         if joins.is_full() {
             output.note("the file is too large to find all accounts that share an identifier");
         }
@@ -181,6 +186,10 @@ impl LinkFileArgs {
         match end {
             Some(error) => Err(failure(error)),
             None if summary.linked + summary.regions == 0 || summary.problems > 0 => Ok(exit::DATA),
+            None if summary.left_out * 10 > summary.left_out + summary.identifiers => {
+                Err(CommandError::data("more than a tenth of the identifiers were left out")
+                    .advise("check the columns; if the values are placeholders, empty their cells"))
+            }
             None => Ok(exit::OK),
         }
     }
@@ -260,12 +269,15 @@ struct LineResult {
     line: u64,
     /// Whether the line was linked, if it is a row.
     is_linked: Option<bool>,
+    identifiers: u64,
     has_stored_region: bool,
     problems: Vec<String>,
     /// The reasons for the identifiers that were left out because other people may share them.
     left_out: Vec<&'static str>,
     /// A warning that the line joins two accounts.
     join: Option<String>,
+    /// The identifiers and the region that are still to be sent.
+    unsent: Option<(Vec<Identifier>, Option<Region>)>,
 }
 
 #[derive(Default)]
@@ -274,6 +286,8 @@ struct Summary {
     single: u64,
     regions: u64,
     problems: u64,
+    /// The number of identifiers that were not left out.
+    identifiers: u64,
     left_out: u64,
     joined: u64,
     previous_line: Option<u64>,
@@ -284,7 +298,16 @@ struct Summary {
 
 impl Summary {
     fn add(&mut self, result: LineResult, output: &Output) {
-        let LineResult { line, is_linked, has_stored_region, problems, left_out, join } = result;
+        let LineResult {
+            line,
+            is_linked,
+            identifiers,
+            has_stored_region,
+            problems,
+            left_out,
+            join,
+            unsent: _,
+        } = result;
         // The reader repeats a line for each value that it sets aside.
         match (is_linked, problems.is_empty()) {
             _ if self.previous_line.replace(line) == Some(line) => {}
@@ -294,6 +317,7 @@ impl Summary {
             (None, _) => {}
         }
         self.regions += u64::from(has_stored_region);
+        self.identifiers += identifiers;
         self.left_out += left_out.len() as u64;
         self.joined += u64::from(join.is_some());
         for message in &problems {
@@ -356,18 +380,14 @@ impl Summary {
     }
 }
 
-/// Sends one line. A dry run has no `writer`.
-async fn link(
-    line: Line,
-    region: Option<Result<Region, &str>>,
-    writer: Option<&BatchWriter>,
-) -> Result<LineResult, CommandError> {
+/// Returns the result of a line, assuming that the cluster accepts it.
+fn plan(line: Line, region: Option<Result<Region, &str>>) -> LineResult {
     let (number, mut identifiers, remarks) = match line {
         Line::Row(number, row, remarks) => (number, row.identifiers, remarks),
         Line::Remark(number, remark) => (number, Vec::new(), vec![remark]),
         Line::Rejected(row) => {
             let problems = vec![row.message];
-            return Ok(LineResult { line: row.line, problems, ..LineResult::default() });
+            return LineResult { line: row.line, problems, ..LineResult::default() };
         }
     };
     let mut is_integer = false;
@@ -386,6 +406,9 @@ async fn link(
     }
     let is_linked = (!identifiers.is_empty()).then_some(false);
     let mut result = LineResult { line: number, is_linked, ..LineResult::default() };
+    if !remarks.contains(&Remark::Unlinked) {
+        result.identifiers = identifiers.len() as u64;
+    }
     let region = match region {
         // The identifier of a repeated line may be somebody else's.
         _ if identifiers.is_empty() || Remark::is_repeat(&remarks) => None,
@@ -419,30 +442,45 @@ async fn link(
             }
         }
     }
-    let is_link = identifiers.len() > 1;
-    let has_stored_region = region.is_some();
-    if !is_link && region.is_none() {
-        return Ok(result);
+    if identifiers.len() > 1 || region.is_some() {
+        result.is_linked = Some(identifiers.len() > 1);
+        result.has_stored_region = region.is_some();
+        result.unsent = Some((identifiers, region));
     }
-    let Some(writer) = writer else {
-        return Ok(LineResult { is_linked: Some(is_link), has_stored_region, ..result });
+    result
+}
+
+/// Sends some lines, and corrects their results. A dry run has no `client`.
+async fn link(lines: Vec<LineResult>, client: Option<Client>) -> Vec<Result<LineResult, Error>> {
+    let Some(client) = client else {
+        return lines.into_iter().map(Ok).collect();
     };
-    let region = region.map_or_default(|region| region.to_string());
-    let request = Some(LinkIdentifiersRequest { identifiers, region, ..Default::default() });
-    match writer.write(BatchWriteItem { link: request, ..Default::default() }).await? {
-        Ok(written) => {
-            result.is_linked = Some(is_link);
-            result.has_stored_region = has_stored_region;
-            if matches!(written, Written::Link(response) if response.joined_accounts) {
+    let unsent: Vec<_> = lines.iter().filter_map(|line| line.unsent.as_ref()).collect();
+    let written = write_batch(&client, &unsent, |(identifiers, region)| {
+        let region = region.map_or_default(|region| region.to_string());
+        let link = LinkIdentifiersRequest {
+            identifiers: identifiers.clone(),
+            region,
+            ..Default::default()
+        };
+        BatchWriteItem { link: Some(link), ..Default::default() }
+    });
+    let mut written = written.await.into_iter();
+    let correct = |mut line: LineResult| {
+        match line.unsent.take().and_then(|_| written.next()) {
+            Some(Ok(Written::Link(response))) if response.joined_accounts => {
                 let message = "joined two accounts; to separate them, run `refrain identifiers \
                                unlink --together` with one person's identifiers";
-                result.join = Some(message.to_owned());
+                line.join = Some(message.to_owned());
             }
+            Some(Err(error)) if error.code() == tonic::Code::InvalidArgument => {
+                (line.is_linked, line.has_stored_region) = (Some(false), false);
+                line.problems.push(format!("{} ({})", error.message(), error.reason()));
+            }
+            Some(Err(error)) => return Err(error),
+            Some(Ok(_)) | None => {}
         }
-        Err(error) if error.code() == tonic::Code::InvalidArgument => {
-            result.problems.push(format!("{} ({})", error.message(), error.reason()));
-        }
-        Err(error) => return Err(link_failure(error)),
-    }
-    Ok(result)
+        Ok(line)
+    };
+    lines.into_iter().map(correct).collect()
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use clap::Args;
+use futures::future::join_all;
 use prost_types::Timestamp;
 use refrain_cli_client::{
     CommandError, CommandResult, Session, exit, pluralize, rfc3339, short_enum_name, time,
@@ -84,7 +85,11 @@ impl CompareArgs {
             header: header.to_vec(),
             exported_at: self.exported_at.map(millis),
         });
-        let compare = |status, row| Arc::clone(&comparison).compare(status, row);
+        let compare = move |rows: Vec<_>| {
+            join_all(
+                rows.into_iter().map(|(status, row)| Arc::clone(&comparison).compare(status, row)),
+            )
+        };
         let decisions = match job.process(decisions, Some(&mut findings), compare).await {
             Ok(decisions) => decisions,
             Err(failure) => return Err(findings.abandon(failure).await),

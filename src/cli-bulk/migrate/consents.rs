@@ -16,7 +16,6 @@ use super::{
     revocations::{RevocationCounts, RevokedFile},
 };
 use crate::{
-    batch_writer::BatchWriter,
     import::{groups, undo::namespace_flag},
     mapping::set_conditions,
 };
@@ -111,7 +110,7 @@ impl ConsentsArgs {
         let mut findings = Findings::create(report, header, !self.dry_run, output.format)?;
         let loader = Arc::new(Loader {
             lookup: job.lookup.clone(),
-            writer: BatchWriter::new(session.client.clone()),
+
             valid_for_days: self.valid_for,
             consent_text: self.consent_text.clone(),
             is_dry_run: self.dry_run,
@@ -119,14 +118,16 @@ impl ConsentsArgs {
             revoked: self.revoked_file(purpose, session),
         });
         if !self.allow_revocations {
-            let count = |consent, checked| Arc::clone(&loader).count(consent, checked);
+            let loader = Arc::clone(&loader);
+            let count = move |rows| Arc::clone(&loader).count(rows);
             consents = job.process(consents, None, count).await?;
             consents.rewind().map_err(|error| args.failure(&error))?;
         }
         if !self.dry_run {
             loader.counts.check()?;
         }
-        let load = |consent, checked| Arc::clone(&loader).load(consent, checked);
+        let shared = Arc::clone(&loader);
+        let load = move |rows| Arc::clone(&shared).load(rows);
         let consents = match job.process(consents, Some(&mut findings), load).await {
             Ok(consents) => consents,
             Err(failure) => return Err(findings.abandon(failure).await),

@@ -1,7 +1,8 @@
-//! Records the consent of one row.
+//! Records the consents of a batch of rows.
 
 use std::{io, sync::Arc};
 
+use futures::future::join_all;
 use refrain_base::clock::DAY_MS;
 use refrain_cli_client::{CommandError, JOINED_ACCOUNTS};
 use refrain_client::{Error, Written};
@@ -15,16 +16,16 @@ use refrain_proto::v1::{
 use tokio::task::spawn_blocking;
 
 use super::{
+    Handled,
     compare::describe,
     findings::{Finding, Outcome},
     lookup::{Checked, Lookup},
     revocations::{RevocationCounts, RevokedFile},
 };
-use crate::batch_writer::BatchWriter;
+use crate::batch_writer::write_batch;
 
 pub struct Loader {
     pub lookup: Lookup,
-    pub writer: BatchWriter,
     pub valid_for_days: Option<u32>,
     pub consent_text: String,
     pub is_dry_run: bool,
@@ -40,30 +41,56 @@ enum Effect {
 }
 
 impl Loader {
-    /// Counts a row if its consent would revoke an opt-out.
-    pub async fn count(
-        self: Arc<Self>,
-        consent: Consent,
-        row: Vec<Checked>,
-    ) -> Result<Finding, CommandError> {
-        if row.iter().any(Checked::may_be_opted_out)
-            && let Effect::Records(revoked) = self.effect(&consent, &row).await?
-            && !revoked.is_empty()
-        {
-            self.counts.add(millis(consent.given_at))?;
-        }
-        Ok(Outcome::Skipped.into())
+    /// Counts the rows whose consent would revoke an opt-out.
+    pub async fn count(self: Arc<Self>, rows: Vec<(Consent, Vec<Checked>)>) -> Vec<Handled> {
+        let count = async |(consent, row): &(Consent, Vec<Checked>)| {
+            if row.iter().any(Checked::may_be_opted_out)
+                && let Effect::Records(revoked) = Box::pin(self.effect(consent, row)).await?
+                && !revoked.is_empty()
+            {
+                self.counts.add(millis(consent.given_at))?;
+            }
+            Ok(Outcome::Skipped.into())
+        };
+        let counts: Vec<_> = rows.iter().map(|row| count(row)).collect();
+        join_all(counts).await
     }
 
-    /// Records a consent, unless it would have no effect. An opt-out that arrives after the lookup
-    /// is safe, because the cluster compares the dates again.
-    pub async fn load(
-        self: Arc<Self>,
-        consent: Consent,
-        row: Vec<Checked>,
-    ) -> Result<Finding, CommandError> {
-        let revoked = match self.effect(&consent, &row).await? {
-            Effect::None(finding) => return Ok(finding),
+    /// Records the consents that have an effect. An opt-out that arrives after the lookup is safe,
+    /// because the cluster compares the dates again.
+    pub async fn load(self: Arc<Self>, rows: Vec<(Consent, Vec<Checked>)>) -> Vec<Handled> {
+        let plans: Vec<_> = rows.iter().map(|(consent, row)| self.plan(consent, row)).collect();
+        let plans = join_all(plans).await;
+        let sent = rows.iter().zip(&plans).filter(|(_, plan)| matches!(plan, Ok((true, _))));
+        let sent: Vec<_> = sent.map(|(row, _)| row).collect();
+        let written =
+            write_batch(&self.lookup.client, &sent, |(consent, row)| self.item(consent, row));
+        let mut written = written.await.into_iter();
+        let result = |plan: Result<(bool, Finding), _>| {
+            let (is_sent, expected) = plan?;
+            match is_sent.then(|| written.next()).flatten() {
+                Some(written) => finding(written, expected),
+                None => Ok(expected),
+            }
+        };
+        plans.into_iter().map(result).collect()
+    }
+
+    /// Returns whether to send a consent, and its expected finding. Saves the opt-outs that it will
+    /// revoke.
+    async fn plan(
+        self: &Arc<Self>,
+        consent: &Consent,
+        row: &[Checked],
+    ) -> Result<(bool, Finding), CommandError> {
+        // Only a default has decided, so there is nothing to look up.
+        if !row.is_empty()
+            && row.iter().all(|one| one.event_id.is_empty() && !one.may_be_opted_out())
+        {
+            return Ok((!self.is_dry_run, Outcome::Recorded.into()));
+        }
+        let revoked = match Box::pin(self.effect(consent, row)).await? {
+            Effect::None(finding) => return Ok((false, finding)),
             Effect::Records(revoked) => revoked,
         };
         let recorded = match revoked.last() {
@@ -72,15 +99,12 @@ impl Loader {
             }
             None => Outcome::Recorded.into(),
         };
-        if self.is_dry_run {
-            return Ok(recorded);
-        }
-        if !revoked.is_empty() {
-            let loader = Arc::clone(&self);
+        if !self.is_dry_run && !revoked.is_empty() {
+            let loader = Arc::clone(self);
             let written = spawn_blocking(move || loader.revoked.record(&revoked));
             written.await.map_err(io::Error::from)??;
         }
-        self.send(consent, row, recorded).await
+        Ok((!self.is_dry_run, recorded))
     }
 
     fn days(&self, consent: &Consent) -> Option<u32> {
@@ -132,44 +156,42 @@ impl Loader {
         })
     }
 
-    /// Sends a consent whose expected finding is `recorded`.
-    async fn send(
-        &self,
-        consent: Consent,
-        row: Vec<Checked>,
-        recorded: Finding,
-    ) -> Result<Finding, CommandError> {
+    fn item(&self, consent: &Consent, row: &[Checked]) -> BatchWriteItem {
         let request = SetPreferencesRequest {
-            identifiers: row.into_iter().map(|one| one.identifier).collect(),
+            identifiers: row.iter().map(|one| one.identifier.clone()).collect(),
             opt_in: vec![self.lookup.template.purpose.clone()],
             signal: Signal::Operator.into(),
             service: self.lookup.template.service.clone(),
             schema_version: self.lookup.template.schema_version,
             expressed_at: Some(consent.given_at),
             evidence: Some(Evidence { statement: consent.evidence.clone(), ..Evidence::default() }),
-            valid_for_days: self.days(&consent).unwrap_or_default(),
+            valid_for_days: self.days(consent).unwrap_or_default(),
             consent_text: self.consent_text.clone(),
             ..SetPreferencesRequest::default()
         };
-        let item = BatchWriteItem { change: Some(request), ..BatchWriteItem::default() };
-        match self.writer.write(item).await? {
-            Ok(Written::Change(response)) if response.joined_accounts => {
-                Ok(recorded.with_cause("JOINED_ACCOUNTS", JOINED_ACCOUNTS))
-            }
-            Ok(Written::Change(response)) if response.changed => Ok(recorded),
-            Ok(_) => Ok(Outcome::Unchanged.into()),
-            Err(error) => match error.reason() {
-                reason @ "OPTED_OUT_SINCE" => {
-                    Ok(Outcome::Superseded.because(reason, "an opt-out is newer than the consent"))
-                }
-                reason @ ("EVIDENCE_INVALID" | "EVIDENCE_REQUIRED" | "EXPRESSED_AT_INVALID") => {
-                    Ok(Outcome::Rejected.because(reason, error.message()))
-                }
-                reason if is_row_error(reason) => {
-                    Ok(Outcome::Rejected.because(reason, error.message()))
-                }
-                _ => Err(error.into()),
-            },
+        BatchWriteItem { change: Some(request), ..BatchWriteItem::default() }
+    }
+}
+
+/// Returns the finding of a consent that was sent, and whose expected finding is `recorded`.
+fn finding(written: Result<Written, Error>, recorded: Finding) -> Handled {
+    match written {
+        Ok(Written::Change(response)) if response.joined_accounts => {
+            Ok(recorded.with_cause("JOINED_ACCOUNTS", JOINED_ACCOUNTS))
         }
+        Ok(Written::Change(response)) if response.changed => Ok(recorded),
+        Ok(_) => Ok(Outcome::Unchanged.into()),
+        Err(error) => match error.reason() {
+            reason @ "OPTED_OUT_SINCE" => {
+                Ok(Outcome::Superseded.because(reason, "an opt-out is newer than the consent"))
+            }
+            reason @ ("EVIDENCE_INVALID" | "EVIDENCE_REQUIRED" | "EXPRESSED_AT_INVALID") => {
+                Ok(Outcome::Rejected.because(reason, error.message()))
+            }
+            reason if is_row_error(reason) => {
+                Ok(Outcome::Rejected.because(reason, error.message()))
+            }
+            _ => Err(error.into()),
+        },
     }
 }

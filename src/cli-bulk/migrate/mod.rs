@@ -8,7 +8,7 @@ mod lookup;
 mod report;
 mod revocations;
 
-use std::{cell::Cell, future::ready, io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
+use std::{cell::Cell, future::ready, io, mem, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -33,7 +33,7 @@ use self::{
     lookup::{Checked, Lookup},
 };
 use crate::{
-    batch_writer::CONCURRENT_ROWS,
+    batch_writer::{BATCH_ROWS, CONCURRENT_BATCHES},
     level,
     mapping::{MappingArgs, RowArgs, require_one_purpose, set_purposes},
 };
@@ -44,8 +44,11 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent reads of a person's preferences.
 const MAX_READS: usize = 128;
 
-/// The number of rows or identifiers at which a batch is full.
-const BATCH_SIZE: usize = 400;
+/// The number of identifiers at which a batch is full, even if it has few rows.
+const BATCH_IDENTIFIERS: usize = 400;
+
+/// The result of one row.
+type Handled = Result<Finding, CommandError>;
 
 #[derive(Debug, Subcommand)]
 pub enum MigrateCommand {
@@ -137,7 +140,7 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Checks each identifier of each row, and passes the decisions and the row's statement to
+    /// Checks each identifier of each row, and passes batches of statements with their decisions to
     /// `handle`. Adds the results to `findings` in input order, and returns the reader at its end.
     ///
     /// After an error or a signal, the rows in flight are still added, because they may have
@@ -146,10 +149,10 @@ impl Job<'_> {
         &self,
         reader: R,
         mut findings: Option<&mut Findings>,
-        handle: impl Fn(R::Statement, Vec<Checked>) -> F,
+        handle: impl Fn(Vec<(R::Statement, Vec<Checked>)>) -> F + Clone + Send + 'static,
     ) -> Result<R, CommandError>
     where
-        F: Future<Output = Result<Finding, CommandError>> + Send + 'static,
+        F: Future<Output = Vec<Handled>> + Send + 'static,
     {
         let (stopped, is_stopping) = (shutdown_signal()?, Cell::new(false));
         self.bar.reset();
@@ -157,41 +160,26 @@ impl Job<'_> {
         let (sender, mut batches) = mpsc::channel(1);
         let reader = spawn_blocking(move || read(reader, &sender));
         // Requests run in their own tasks, because a full buffer is not polled.
-        let rows = stream::poll_fn(move |context| batches.poll_recv(context))
-            .map(|rows| joined(self.lookup.clone().check(rows)))
-            .buffered(2)
+        let results = stream::poll_fn(move |context| batches.poll_recv(context))
+            .take_while(|_| ready(!is_stopping.get()))
+            .map(|rows| joined(process_batch(self.lookup.clone(), rows, handle.clone())))
+            .buffered(CONCURRENT_BATCHES + 1)
             .map_ok(|rows| stream::iter(rows).map(Ok::<_, CommandError>))
-            .try_flatten()
-            .take_while(|_| ready(!is_stopping.get()));
-        let results = rows.map_ok(|(row, checked)| {
-            let request = match (row.statement, checked) {
-                (Ok(Some(statement)), Ok(checked)) => Ok(joined(handle(statement, checked))),
-                (Ok(None), _) => Err(Outcome::Skipped.into()),
-                (Err((reason, message)), _) => Err(Outcome::Rejected.because(reason, message)),
-                (_, Err(finding)) => Err(finding),
-            };
-            async move {
-                let finding = match request {
-                    Ok(request) => request.await,
-                    Err(finding) => Ok(finding),
-                };
-                Ok((row.line, row.cells, row.ignored, finding))
-            }
-        });
+            .try_flatten();
         let interrupted = || CommandError::other("interrupted");
         let all = async {
-            let (mut results, mut failure) = (pin!(results.try_buffered(CONCURRENT_ROWS)), None);
+            let (mut results, mut failure) = (pin!(results), None);
             while let Some(result) = results.next().await {
                 match (result, &mut findings) {
-                    (Ok((line, cells, ignored, Ok(finding))), Some(findings)) => {
-                        findings.add(line, cells, &ignored, finding, &self.bar).await?;
+                    (Ok((row, Ok(finding))), Some(findings)) => {
+                        findings.add(row.line, row.cells, &row.ignored, finding, &self.bar).await?;
                     }
                     (Ok((.., Ok(_))), None) => {}
-                    (Ok((line, cells, _, Err(error))), findings) => {
+                    (Ok((row, Err(error))), findings) => {
                         if error.is_outcome_unknown()
                             && let Some(report) = findings.as_mut().and_then(|all| all.report())
                         {
-                            report.add_unconfirmed(line, cells).await?;
+                            report.add_unconfirmed(row.line, row.cells).await?;
                         }
                         failure.get_or_insert(error);
                     }
@@ -221,6 +209,32 @@ impl Job<'_> {
     }
 }
 
+/// Checks the rows of a batch, and passes the valid ones that have a statement to `handle`.
+async fn process_batch<T, F: Future<Output = Vec<Handled>>>(
+    lookup: Lookup,
+    rows: Vec<Row<T>>,
+    handle: impl Fn(Vec<(T, Vec<Checked>)>) -> F,
+) -> Result<Vec<(Row<T>, Handled)>, CommandError> {
+    let (mut statements, mut decided) = (Vec::with_capacity(rows.len()), Vec::new());
+    for (mut row, checked) in lookup.check(rows).await? {
+        let finding = match (mem::replace(&mut row.statement, Ok(None)), checked) {
+            (Ok(Some(statement)), Ok(checked)) => {
+                statements.push((statement, checked));
+                None
+            }
+            (Ok(None), _) => Some(Outcome::Skipped.into()),
+            (Err((reason, message)), _) => Some(Outcome::Rejected.because(reason, message)),
+            (_, Err(finding)) => Some(finding),
+        };
+        decided.push((row, finding));
+    }
+    let mut handled = handle(statements).await.into_iter();
+    let complete =
+        |(row, finding): (_, Option<_>)| Some((row, finding.map(Ok).or_else(|| handled.next())?));
+    let results: Option<_> = decided.into_iter().map(complete).collect();
+    results.ok_or_else(|| CommandError::other("a row has no result"))
+}
+
 /// Starts a request in its own task.
 fn joined<T: Send + 'static, E: Into<CommandError> + Send + 'static>(
     request: impl Future<Output = Result<T, E>> + Send + 'static,
@@ -236,10 +250,11 @@ fn read<R: Rows>(
 ) -> Result<R, TableError> {
     loop {
         let (mut batch, mut size) = (Vec::new(), 0);
-        while size < BATCH_SIZE
+        while size < BATCH_IDENTIFIERS
+            && batch.len() < BATCH_ROWS
             && let Some(row) = reader.next()?
         {
-            size += row.identifiers.len().max(1);
+            size += row.identifiers.len();
             batch.push(row);
         }
         if batch.is_empty() || sender.blocking_send(batch).is_err() {

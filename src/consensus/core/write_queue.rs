@@ -1,6 +1,6 @@
 //! The writes that wait to share a log entry. `packer` sends them.
 
-use refrain_domain::{CommandOutcome, EncodedProposal};
+use refrain_domain::{CommandOutcome, EncodedProposal, Reply};
 use tokio::{sync::oneshot, time::Instant};
 use tracing::Span;
 
@@ -29,5 +29,5 @@ pub struct WaitingWrite {
     pub deadline: Instant,
     pub span: Span,
     /// Receives `None` if the write is alone in its pack. The caller then sends it.
-    pub outcome: oneshot::Sender<Option<Outcome>>,
+    pub replies: oneshot::Sender<Option<Result<Vec<Reply>, WriteError>>>,
 }

@@ -1,21 +1,35 @@
 //! The data that each node derives from the Raft log: the in-memory state and the event journal,
 //! which are updated under one lock.
 //!
-//! Commands are applied on the runtime thread. The exception is a write that visits thousands of
-//! records in lists or child namespaces: another thread applies it to a copy-on-write clone, which
+//! Commands are applied on the runtime thread, which yields between them. A read in between sees
+//! a valid revision, because the commands of an entry are committed and independent. A command that
+//! visits thousands of records is applied to a copy-on-write clone on another thread, and the clone
 //! then replaces the state.
 
-use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+use std::{io, mem, slice};
 
 use bytes::Bytes;
-use refrain_base::{ignore_poison, off_thread};
+use refrain_base::{Pacer, ignore_poison, off_thread};
 use refrain_domain::{
     Applied, ChangeLog, Command, DecodeError, Detail, GateDelta, Reply, Revision, State,
 };
 use refrain_storage::journal::{Journal, JournalFrontier};
 use tokio::sync::watch;
+
+/// Number of commands whose table entries are loaded together.
+const PREFETCHED_COMMANDS: usize = 16;
+
+/// The results of a log entry's commands so far.
+struct EntryOutcome {
+    index: u64,
+    commands: usize,
+    replies: Vec<Reply>,
+    delta: Option<GateDelta>,
+    /// A buffer for encoding events.
+    leaf: Vec<u8>,
+}
 
 /// A node's progress in applying the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -101,53 +115,98 @@ impl Replica {
     /// Applies the commands of the log entry at `index`, and returns their replies.
     ///
     /// The caller must not change the state in any other way until this returns.
-    pub async fn apply(&self, index: u64, entry: Bytes) -> io::Result<Vec<Reply>> {
+    pub async fn apply(
+        &self,
+        index: u64,
+        entry: Bytes,
+        pacer: &mut Pacer,
+    ) -> io::Result<Vec<Reply>> {
         self.applied_bytes.fetch_add(entry.len() as u64, Ordering::Relaxed);
         let commands = Command::decode_entry(entry).map_err(|e| decode_error(index, &e))?;
-        let mut copy = {
-            let mut state = self.state.write().map_err(|_| poisoned_error())?;
-            if commands.len() > 1 {
-                state.prefetch(&commands);
-            }
-            if !commands.iter().any(|command| state.is_slow_to_apply(&command.body)) {
-                return self.update(&mut state, index, |state| state.apply_at(index, &commands));
-            }
-            Box::new(state.clone())
+        let mut outcome = EntryOutcome {
+            index,
+            commands: commands.len(),
+            replies: Vec::with_capacity(commands.len()),
+            delta: None,
+            leaf: Vec::with_capacity(256),
         };
-        // Work on a copy, because holding the lock would block the runtime thread at its next read.
-        let applying = off_thread(move || (copy.apply_at(index, &commands), copy));
-        let (outcome, mut copy) = applying.await?;
-        let replies = {
-            let mut state = self.state.write().map_err(|_| poisoned_error())?;
-            self.update(&mut state, index, |state| {
-                std::mem::swap(state, &mut copy);
-                outcome
-            })?
-        };
-        off_thread(move || drop(copy)).await?;
-        Ok(replies)
+        while outcome.replies.len() < commands.len() {
+            if pacer.has_ended() {
+                tokio::task::yield_now().await;
+                *pacer = Pacer::start();
+            }
+            if let Some(slow) = self.apply_slice(&commands, &mut outcome, pacer)? {
+                Box::pin(self.apply_to_copy(slow.clone(), &mut outcome)).await?;
+            }
+        }
+        Ok(outcome.replies)
     }
 
-    /// Calls `apply` with the write-locked state, publishes the outcome and returns the replies.
+    /// Applies the next commands until the time slice ends. Stops at a slow one and returns it.
+    fn apply_slice<'c>(
+        &self,
+        commands: &'c [Command],
+        outcome: &mut EntryOutcome,
+        pacer: &Pacer,
+    ) -> io::Result<Option<&'c Command>> {
+        let mut state = self.state.write().map_err(|_| poisoned_error())?;
+        let index = outcome.index;
+        for (position, command) in commands.iter().enumerate().skip(outcome.replies.len()) {
+            if commands.len() > 1 && position % PREFETCHED_COMMANDS == 0 {
+                state.prefetch(
+                    &commands[position..commands.len().min(position + PREFETCHED_COMMANDS)],
+                );
+            }
+            if state.is_slow_to_apply(&command.body) {
+                return Ok(Some(command));
+            }
+            let apply = |state: &mut State| state.apply_at(index, slice::from_ref(command));
+            self.update(&mut state, outcome, apply)?;
+            if pacer.has_ended() {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Works on a copy, because holding the lock would block the runtime thread at its next read.
+    async fn apply_to_copy(&self, command: Command, outcome: &mut EntryOutcome) -> io::Result<()> {
+        let (index, mut copy) = (outcome.index, Box::new(self.with_state(State::clone)));
+        let applying = off_thread(move || (copy.apply_at(index, &[command]), copy));
+        let (applied, mut copy) = applying.await?;
+        {
+            let mut state = self.state.write().map_err(|_| poisoned_error())?;
+            self.update(&mut state, outcome, |state| {
+                mem::swap(state, &mut copy);
+                applied
+            })?;
+        }
+        off_thread(move || drop(copy)).await
+    }
+
+    /// Calls `apply` with the write-locked state and stores its events. Publishes the entry after
+    /// its last command.
     fn update(
         &self,
         state: &mut State,
-        index: u64,
+        outcome: &mut EntryOutcome,
         apply: impl FnOnce(&mut State) -> (Vec<Applied>, Option<GateDelta>),
-    ) -> io::Result<Vec<Reply>> {
-        let stale_before = state.stale_evidence_keys();
+    ) -> io::Result<()> {
+        let (index, stale_before) = (outcome.index, state.stale_evidence_keys());
         let (applied, delta) = apply(state);
-        self.change_log().record(delta);
+        match (&mut outcome.delta, delta) {
+            (Some(earlier), Some(delta)) => earlier.extend(delta),
+            (earlier, delta) => *earlier = delta,
+        }
         if state.stale_evidence_keys() > stale_before {
             self.stale_index.store(index, Ordering::Release);
         }
-        let mut leaf = Vec::with_capacity(256);
         for (event, evidence) in applied.iter().flat_map(|one| &one.events) {
             // Append under the state lock, so that any reader that sees the new revision also finds
             // its events in the journal.
             let evidence = evidence.as_ref().map(|sealed| &sealed.bytes[..]);
-            event.encode_into(&mut leaf);
-            self.journal.append(&leaf, evidence)?;
+            event.encode_into(&mut outcome.leaf);
+            self.journal.append(&outcome.leaf, evidence)?;
             if let Detail::Removal(removal) = &event.detail {
                 self.journal.authorize_removal(&removal.revisions);
             }
@@ -173,8 +232,12 @@ impl Replica {
                 );
             }
         }
-        self.publish_progress(index, state.revision());
-        Ok(applied.into_iter().map(|one| one.reply).collect())
+        outcome.replies.extend(applied.into_iter().map(|one| one.reply));
+        if outcome.replies.len() == outcome.commands {
+            self.change_log().record(outcome.delta.take());
+            self.publish_progress(index, state.revision());
+        }
+        Ok(())
     }
 
     /// Subscribes to the latest applied revision.
@@ -184,7 +247,7 @@ impl Replica {
 
     fn publish_progress(&self, index: u64, revision: Revision) {
         self.progress.send_replace(Progress { index, revision });
-        self.committed.send_if_modified(|current| std::mem::replace(current, revision) != revision);
+        self.committed.send_if_modified(|current| mem::replace(current, revision) != revision);
     }
 
     /// Returns the highest log index whose entry may still contain the encryption key of erased
@@ -240,7 +303,7 @@ impl Replica {
         if state.stale_evidence_keys() > 0 {
             self.stale_index.store(index, Ordering::Release);
         }
-        let previous = std::mem::replace(&mut *current, state);
+        let previous = mem::replace(&mut *current, state);
         *self.change_log() = ChangeLog::default();
         self.publish_progress(index, current.revision());
         Ok(previous)

@@ -3,14 +3,13 @@
 
 use std::{io, sync::Arc};
 
-use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use openraft::{
     EntryPayload, OptionalSend,
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot},
 };
-use refrain_base::off_thread;
-use refrain_domain::{State, encode_reply, pack};
+use refrain_base::{Pacer, off_thread};
+use refrain_domain::State;
 use refrain_storage::space::is_disk_full;
 use tokio::{
     sync::{OwnedRwLockReadGuard, RwLock},
@@ -21,11 +20,7 @@ use super::replica::Replica;
 use super::rollback;
 use super::snapshot_space::SnapshotOperation;
 use super::snapshots::{SnapshotContent, SnapshotData, Snapshots};
-use super::types::{EncodedReply, LogId, SnapshotMeta, StoredMembership, Types};
-
-/// Bytes of commands to apply before yielding, so that a long replay or an import does not delay
-/// heartbeats on a single-threaded runtime.
-const BYTES_PER_YIELD: u64 = 32 << 10;
+use super::types::{LogId, SnapshotMeta, StoredMembership, Types};
 
 /// openraft state machine backed by a `Replica`.
 pub struct StateMachine {
@@ -76,17 +71,13 @@ impl RaftStateMachine<Types> for StateMachine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        let mut yielded_at = self.replica.applied_bytes();
+        let mut pacer = Pacer::start();
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
             let index = entry.log_id.index;
-            let reply = match entry.payload {
+            let replies = match entry.payload {
                 EntryPayload::Normal(command) => {
-                    let replies = self.replica.apply(index, command.0).await?;
-                    // Only the leader has a caller to reply to.
-                    responder.as_ref().map_or_else(Bytes::new, |_| {
-                        pack(replies.iter().map(encode_reply).collect())
-                    })
+                    self.replica.apply(index, command.0, &mut pacer).await?
                 }
                 EntryPayload::Blank => {
                     if let Some((node_id, _)) = self.unverified.take_if(|(_, last)| index > *last)
@@ -95,21 +86,17 @@ impl RaftStateMachine<Types> for StateMachine {
                         rollback::check_replayed(self.replica.journal())?;
                     }
                     self.replica.skip(index);
-                    Bytes::new()
+                    Vec::new()
                 }
                 EntryPayload::Membership(members) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), members);
                     self.replica.skip(index);
-                    Bytes::new()
+                    Vec::new()
                 }
             };
             self.applied = Some(entry.log_id);
             if let Some(responder) = responder {
-                responder.send(EncodedReply(reply));
-            }
-            if self.replica.applied_bytes() - yielded_at >= BYTES_PER_YIELD {
-                yielded_at = self.replica.applied_bytes();
-                tokio::task::yield_now().await;
+                responder.send(replies);
             }
         }
         Ok(())

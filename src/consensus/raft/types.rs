@@ -5,6 +5,7 @@ use std::{fmt, io};
 use bytes::Bytes;
 use openraft::{EntryPayload, type_config::alias as of};
 use prost::Message as _;
+use refrain_domain::Reply;
 use refrain_proto::persisted::{Blank, LogPayload, log_payload::Kind};
 use refrain_storage::log::LogEntry;
 use serde::{Deserialize, Serialize};
@@ -12,11 +13,11 @@ use serde::{Deserialize, Serialize};
 use super::wire;
 
 openraft::declare_raft_types!(
-    /// openraft type configuration: at most one leader per term, byte-encoded commands and replies,
-    /// and a Tokio runtime.
+    /// openraft type configuration: at most one leader per term, byte-encoded commands, and a
+    /// Tokio runtime.
     pub Types:
         D = EncodedCommand,
-        R = EncodedReply,
+        R = Vec<Reply>,
         NodeId = u64,
         Node = Peer,
         LeaderId = openraft::impls::leader_id_std::LeaderId<Self::Term, Self::NodeId>,
@@ -50,10 +51,6 @@ pub struct Peer {
 #[derive(Clone, PartialEq, Eq)]
 pub struct EncodedCommand(pub Bytes);
 
-/// An encoded `domain::Reply`. Empty for entries that contain no command.
-#[derive(Clone, PartialEq, Eq, Default)]
-pub struct EncodedReply(pub Bytes);
-
 impl fmt::Debug for EncodedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "command of {} bytes", self.0.len())
@@ -63,12 +60,6 @@ impl fmt::Debug for EncodedCommand {
 impl fmt::Display for EncodedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
-    }
-}
-
-impl fmt::Debug for EncodedReply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "reply of {} bytes", self.0.len())
     }
 }
 

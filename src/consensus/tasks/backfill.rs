@@ -7,13 +7,13 @@
 //!
 //! It also scans the journal after a change that can affect many decisions, to rewrite the notices.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use refrain_base::off_thread;
+use refrain_base::{Pacer, off_thread};
 use refrain_domain::{
-    BackfillLinks, BackfillTypes, Body, DatePurposes, Detail, Event, JournalScan, Proposal,
-    Purpose, Revision, State, SubjectToken, TypeHistory, linkable_identifiers,
+    BackfillLinks, BackfillTypes, Body, Cost, DatePurposes, Detail, Event, JournalScan, Proposal,
+    Purpose, Revision, State, Token, TypeHistory, linkable_identifiers,
 };
 use refrain_proof::tiles::is_marker;
 use refrain_storage::journal::Journal;
@@ -23,7 +23,7 @@ use crate::{
     core::Core,
     limits::{
         FEED_READ_BYTES, MAX_BACKFILL_IDENTIFIERS, MAX_IDENTIFIERS, MAX_PURPOSES_PER_REQUEST,
-        TASK_INTERVAL, TYPE_BACKFILL_EVENTS,
+        MAX_VISITED_TOKENS, TASK_INTERVAL, TYPE_BACKFILL_EVENTS,
     },
 };
 
@@ -32,6 +32,7 @@ pub async fn run(core: Arc<Core>) {
     let mut warned = false;
     loop {
         ticks.tick().await;
+        let mut visited = Visited::default();
         while core.is_leader() {
             let links = core.with_state(State::link_backfill);
             let types = core.with_state(State::type_backfill);
@@ -41,7 +42,7 @@ pub async fn run(core: Arc<Core>) {
             } else if !types.is_done() {
                 ("identifier types", types, backfill_types(&core, types).await)
             } else if !family.is_done() {
-                ("notices", family, backfill_family(&core, family).await)
+                ("notices", family, backfill_family(&core, family, &mut visited).await)
             } else {
                 break;
             };
@@ -104,25 +105,41 @@ fn read_types(journal: &Journal, scan: JournalScan) -> Result<BackfillTypes, Str
     Ok(BackfillTypes { after, to, found })
 }
 
+/// The tokens that the latest batches of a scan for notices have covered.
+#[derive(Default)]
+struct Visited {
+    scan_until: Revision,
+    tokens: BTreeSet<(u16, Token)>,
+}
+
 /// Like [`backfill_types`], for the identifiers whose notices may be out of date.
-async fn backfill_family(core: &Core, scan: JournalScan) -> Result<Revision, String> {
+async fn backfill_family(
+    core: &Core,
+    scan: JournalScan,
+    visited: &mut Visited,
+) -> Result<Revision, String> {
     let JournalScan { scanned_to: after, scan_until: spread_until } = scan;
+    if visited.scan_until != spread_until || visited.tokens.len() > MAX_VISITED_TOKENS {
+        *visited = Visited { scan_until: spread_until, tokens: BTreeSet::new() };
+    }
     let journal = core.journal();
     let read = off_thread(move || events(&journal, after, spread_until)).await;
     let mut persons = BTreeMap::<_, Vec<_>>::new();
-    let mut identifiers = 0;
+    let (mut identifiers, mut cost, mut pacer) = (0, Cost::default(), Pacer::start());
     let mut to = after;
     for (revision, event) in read.map_err(|error| error.to_string())?? {
-        if let Some(event) = event
-            && core.with_state(|state| state.spreads_in_family(&event))
-            && let Some(namespace) = &event.namespace
-        {
-            identifiers += event.tokens.len();
-            if identifiers > MAX_BACKFILL_IDENTIFIERS {
+        pacer.pace().await;
+        if let Some(event) = event {
+            if !cost.fits_entry() || identifiers + event.tokens.len() > MAX_BACKFILL_IDENTIFIERS {
                 break;
             }
-            let tokens = event.subjects().map(SubjectToken::without_parent);
-            persons.entry(namespace.clone()).or_default().push(tokens.collect());
+            let found =
+                core.with_state(|state| state.tokens_to_spread(&event, &mut visited.tokens));
+            if let Some((namespace, (tokens, work))) = event.namespace.zip(found) {
+                identifiers += tokens.len();
+                cost.work += work;
+                persons.entry(namespace).or_default().push(tokens);
+            }
         }
         to = revision;
     }

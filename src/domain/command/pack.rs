@@ -1,14 +1,15 @@
 //! Packs several commands into one log entry, and their replies into one response.
 //!
-//! Packing changes no rule: each command has its own timestamp, event ID and principal, and is
-//! applied as if it had its own entry. A single command or reply is not wrapped.
+//! Packing changes no rule: each command, and each independent row of a command, is applied as if
+//! it had its own entry. A single command or reply is not wrapped.
 
 use bytes::Bytes;
 use prost::Message as _;
 use refrain_proto::persisted;
 
-use super::Command;
-use crate::encoding::DecodeError;
+use super::{Body, Command};
+use crate::encoding::{DecodeError, Stored, row::decode_write};
+use crate::{EventId, Millis, Namespace, Principal};
 
 /// The key of `persisted::Pack::items`, with which no command, proposal or reply starts.
 const ITEM_KEY: u8 = 15 << 3 | 2;
@@ -29,10 +30,49 @@ pub fn unpack(bytes: Bytes) -> Result<Vec<Bytes>, DecodeError> {
     Ok(persisted::Pack::decode(bytes)?.items)
 }
 
+/// Decodes the rows of a body, if they are independent writes. There is then at least one.
+pub(super) fn decode_writes(
+    body: Option<&persisted::Body>,
+) -> Result<Option<Vec<Body>>, DecodeError> {
+    let Some(persisted::body::Kind::ImportChunk(shared)) = body.and_then(|body| body.kind.as_ref())
+    else {
+        return Ok(None);
+    };
+    if !shared.import_id.is_empty() || shared.rows.is_empty() {
+        return Ok(None);
+    }
+    let namespace = Namespace::load(&shared.namespace)?;
+    let mut writes = Vec::with_capacity(shared.rows.len());
+    for row in &shared.rows {
+        writes.push(decode_write(namespace.clone(), row).ok_or(DecodeError::Damaged("Row"))?);
+    }
+    Ok(Some(writes))
+}
+
 impl Command {
-    /// Decodes the commands of a log entry. A node must stop if one of them is unknown.
+    /// Decodes the commands of a log entry, with one for each independent row. A node must stop if
+    /// one of them is unknown.
     pub fn decode_entry(entry: Bytes) -> Result<Vec<Self>, DecodeError> {
-        unpack(entry)?.into_iter().map(Self::decode_shared).collect()
+        let mut commands = Vec::new();
+        for item in unpack(entry)? {
+            let stored = persisted::Command::decode(item)?;
+            let Some(writes) = decode_writes(stored.body.as_ref())? else {
+                commands.push(Self::load(&stored)?);
+                continue;
+            };
+            let received_at = Millis::load(&stored.received_at_ms)?;
+            let event_id = EventId::load(&stored.event_id)?;
+            let principal = Principal::load(&stored.principal)?;
+            commands.reserve(writes.len());
+            commands.extend((0..).zip(writes).map(|(row, body)| Self {
+                received_at,
+                event_id: event_id.derive(row),
+                principal: principal.clone(),
+                body,
+                settings_digest: stored.settings_digest,
+            }));
+        }
+        Ok(commands)
     }
 
     pub fn encode_entry(commands: &[Self]) -> Bytes {

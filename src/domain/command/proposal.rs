@@ -6,13 +6,15 @@ use bytes::Bytes;
 use prost::Message as _;
 use refrain_proto::persisted;
 
-use super::{Body, Command, Proposal};
+use super::{Body, Command, Cost, Proposal, pack::decode_writes};
 use crate::{
-    encoding::{self, DecodeError, Stored as _},
+    Feature, State,
+    encoding::{self, DecodeError, Stored as _, row::encode_write},
     ids::{EventId, Millis},
     limits,
     names::Principal,
     rejection::Rejection,
+    validate::fits,
 };
 
 impl Proposal {
@@ -35,7 +37,8 @@ impl Proposal {
     /// Runs all validation that does not depend on the state. `State::apply` repeats every check
     /// except the size limit.
     pub fn validate(&self) -> Result<(), Rejection> {
-        validate_proposal(&self.body, &self.encode())
+        self.body.validate()?;
+        fits(self.encode().len() <= limits::MAX_PROPOSAL_BYTES)
     }
 
     /// Encodes the proposal for forwarding to the leader.
@@ -48,21 +51,20 @@ impl Proposal {
     }
 }
 
-fn validate_proposal(body: &Body, encoded: &[u8]) -> Result<(), Rejection> {
-    body.validate()?;
-    if encoded.len() > limits::MAX_PROPOSAL_BYTES {
-        return Err(Rejection::CommandTooLarge);
-    }
-    Ok(())
-}
+/// An upper bound on the bytes that the leader adds to a proposal, and on the framing of a row.
+const COMMAND_OVERHEAD: usize = 40;
+const ROW_OVERHEAD: usize = 4;
 
-/// A proposal with its encoding, which is shared by validation and forwarding.
+/// One or more writes of a principal that are committed in one log entry. Each has its own reply.
 #[derive(Clone)]
-pub struct EncodedProposal {
-    /// Shared, because every future on the write path would otherwise contain a copy.
-    proposal: Arc<Proposal>,
-    stored: Arc<persisted::Proposal>,
-    encoded: Bytes,
+pub struct EncodedProposal(Arc<Writes>);
+
+struct Writes {
+    first: Body,
+    count: usize,
+    /// One message for all writes, or one for each below feature level 20.
+    messages: Vec<persisted::Proposal>,
+    cost: Cost,
 }
 
 impl From<Proposal> for EncodedProposal {
@@ -71,49 +73,120 @@ impl From<Proposal> for EncodedProposal {
     }
 }
 
-impl EncodedProposal {
-    /// Encodes a proposal together with its [`Command::settings_digest`].
-    pub fn new(proposal: Proposal, settings_digest: Option<u64>) -> Self {
-        let stored = persisted::Proposal { settings_digest, ..proposal.store() };
-        let encoded = stored.encode_to_vec().into();
-        Self { proposal: Arc::new(proposal), stored: Arc::new(stored), encoded }
-    }
-
-    /// Decodes the result of [`Self::bytes`].
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let stored = persisted::Proposal::decode(bytes)?;
-        Ok(Self::new(Proposal::load(&stored)?, stored.settings_digest))
-    }
-
-    pub fn body(&self) -> &Body {
-        &self.proposal.body
-    }
-
-    /// See [`Proposal::validate`].
-    pub fn validate(&self) -> Result<(), Rejection> {
-        validate_proposal(self.body(), &self.encoded)
-    }
-
-    /// Returns the encoding that is forwarded to the leader.
-    pub fn bytes(&self) -> Bytes {
-        self.encoded.clone()
-    }
-
-    /// Returns an upper bound on the size of [`Self::command`].
-    pub fn command_bytes(&self) -> usize {
-        self.encoded.len() + 32
-    }
-
-    /// Returns the encoded [`Command`].
-    pub fn command(&self, received_at: Millis, event_id: EventId) -> Bytes {
-        let persisted::Proposal { principal, body, settings_digest } = (*self.stored).clone();
-        let command = persisted::Command {
-            received_at_ms: received_at.store(),
-            event_id: event_id.store(),
-            principal,
-            body,
-            settings_digest,
+impl State {
+    /// Encodes writes with their [`Command::settings_digest`], and splits them into log entries.
+    /// Several writes must have one namespace, and must be able to share an entry.
+    pub fn encode_writes(
+        &self,
+        principal: &Principal,
+        bodies: Vec<Body>,
+        settings_digest: Option<u64>,
+    ) -> Vec<EncodedProposal> {
+        let message =
+            |body| persisted::Proposal { principal: principal.store(), body, settings_digest };
+        let is_shared = self.supports(Feature::SharedCommands);
+        let mut entries: Vec<(Writes, Vec<Bytes>)> = Vec::new();
+        for body in bodies {
+            let row = if is_shared { encode_write(&body) } else { None };
+            let own = row.is_none().then(|| message(body.store()));
+            let bytes = row.as_ref().map_or(0, |row| row.len() + ROW_OVERHEAD)
+                + own.as_ref().map_or(0, |own| own.encoded_len() + COMMAND_OVERHEAD);
+            let cost = Cost { bytes, work: self.work(&body) };
+            match entries.last_mut() {
+                Some((writes, rows)) if (writes.cost + cost).fits_entry() => {
+                    (writes.count, writes.cost) = (writes.count + 1, writes.cost + cost);
+                    writes.messages.extend(own);
+                    rows.extend(row);
+                }
+                _ => {
+                    let messages = Vec::from_iter(own);
+                    let writes = Writes { first: body, count: 1, messages, cost };
+                    entries.push((writes, Vec::from_iter(row)));
+                }
+            }
+        }
+        let finish = |(mut writes, rows): (Writes, Vec<Bytes>)| {
+            if let Some(namespace) = writes.first.subject_namespace()
+                && !rows.is_empty()
+            {
+                let rows =
+                    persisted::Rows { namespace: namespace.store(), rows, ..Default::default() };
+                let kind = Some(persisted::body::Kind::ImportChunk(rows));
+                let shared = message(Some(persisted::Body { kind }));
+                writes.cost.bytes = shared.encoded_len() + COMMAND_OVERHEAD;
+                writes.messages.push(shared);
+            }
+            EncodedProposal(Arc::new(writes))
         };
-        command.encode_to_vec().into()
+        entries.into_iter().map(finish).collect()
+    }
+}
+
+impl EncodedProposal {
+    /// Encodes one proposal together with its [`Command::settings_digest`].
+    pub fn new(proposal: Proposal, settings_digest: Option<u64>) -> Self {
+        let message = persisted::Proposal { settings_digest, ..proposal.store() };
+        Self::of_message(message, proposal.body, 1)
+    }
+
+    fn of_message(message: persisted::Proposal, first: Body, count: usize) -> Self {
+        let cost = Cost { bytes: message.encoded_len() + COMMAND_OVERHEAD, work: 0 };
+        Self(Arc::new(Writes { first, count, messages: vec![message], cost }))
+    }
+
+    /// Decodes one of the results of [`Self::messages`]. Decoding every write keeps one that no
+    /// node could apply out of the log.
+    pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        let message = persisted::Proposal::decode(bytes)?;
+        Principal::load(&message.principal)?;
+        let Some(mut writes) = decode_writes(message.body.as_ref())? else {
+            let body = Body::load(&message.body)?;
+            return Ok(Self::of_message(message, body, 1));
+        };
+        let count = writes.len();
+        Ok(Self::of_message(message, writes.swap_remove(0), count))
+    }
+
+    /// Returns the first write. The others are replicated and acknowledged in the same way.
+    pub fn body(&self) -> &Body {
+        &self.0.first
+    }
+
+    /// Returns the number of writes, and thus of replies.
+    pub fn count(&self) -> usize {
+        self.0.count
+    }
+
+    pub fn cost(&self) -> Cost {
+        self.0.cost
+    }
+
+    /// Rejects a write that is too large for a log entry even on its own.
+    pub fn check_size(&self) -> Result<(), Rejection> {
+        fits(self.0.cost.bytes - COMMAND_OVERHEAD <= limits::MAX_PROPOSAL_BYTES)
+    }
+
+    /// Returns the encodings that are forwarded to the leader.
+    pub fn messages(&self) -> impl Iterator<Item = Bytes> {
+        self.0.messages.iter().map(|message| message.encode_to_vec().into())
+    }
+
+    /// Returns the encoded commands for a log entry.
+    pub fn commands(
+        &self,
+        received_at: Millis,
+        new_id: impl Fn() -> EventId,
+    ) -> impl Iterator<Item = Bytes> {
+        self.0.messages.iter().map(move |message| {
+            let persisted::Proposal { principal, body, settings_digest } = message.clone();
+            let command = persisted::Command {
+                received_at_ms: received_at.store(),
+                event_id: new_id().store(),
+                principal,
+                body,
+                settings_digest,
+            };
+            command.encode_to_vec().into()
+        })
     }
 }

@@ -1,70 +1,61 @@
-//! Splits import rows into commands that fit in a log entry and are quick to apply.
+//! Splits rows into log entries that are small and quick to apply.
 
-use std::iter;
+use std::ops::Add;
 
 use super::{ImportChunk, ImportRow};
-use crate::{State, encoding::direct::write_row, limits};
+use crate::{Namespace, State, encoding::row::write_import_row, limits};
 
-/// The distance between the rows that [`ImportChunk::max_rows`] looks up.
-const SAMPLE_STRIDE: usize = 31;
+/// The size of some writes, and the [work](State::work) of applying them.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Cost {
+    pub bytes: usize,
+    pub work: usize,
+}
+
+impl Cost {
+    pub fn fits_entry(self) -> bool {
+        self.bytes <= limits::MAX_IMPORT_CHUNK_BYTES && self.work <= limits::ENTRY_WORK
+    }
+}
+
+impl Add for Cost {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { bytes: self.bytes + other.bytes, work: self.work + other.work }
+    }
+}
 
 impl ImportRow {
     /// Splits rows into groups that each form one command.
-    pub fn split(rows: Vec<Self>) -> Vec<Vec<Self>> {
-        Self::split_at_most(rows, limits::MAX_IMPORT_CHUNK_ROWS)
-    }
-
-    fn split_at_most(rows: Vec<Self>, max_rows: usize) -> Vec<Vec<Self>> {
+    pub fn split(rows: Vec<Self>, state: &State, namespace: &Namespace) -> Vec<Vec<Self>> {
         let mut parts: Vec<Vec<Self>> = Vec::new();
-        let (mut bytes, mut work, mut message) = (0, 0, Vec::new());
+        let (mut total, mut message) = (Cost::default(), Vec::new());
         for row in rows {
             message.clear();
-            write_row(&row, &mut message);
+            write_import_row(&row, &mut message);
             // Protobuf framing adds one byte for the tag and at most five for the length.
-            let (row_bytes, row_work) = (message.len() + 6, row.work());
-            (bytes, work) = (bytes + row_bytes, work + row_work);
-            let fits = bytes <= limits::MAX_IMPORT_CHUNK_BYTES && work <= limits::IMPORT_CHUNK_WORK;
+            let cost = Cost { bytes: message.len() + 6, work: state.row_work(namespace, &row) };
+            total = total + cost;
             match parts.last_mut() {
-                Some(part) if fits && part.len() < max_rows => part.push(row),
+                Some(part) if total.fits_entry() && part.len() < limits::MAX_IMPORT_CHUNK_ROWS => {
+                    part.push(row);
+                }
                 _ => {
-                    (bytes, work) = (row_bytes, row_work);
+                    total = cost;
                     parts.push(vec![row]);
                 }
             }
         }
         parts
     }
-
-    /// Estimates the cost of applying the row. In each namespace, every token gets a record per
-    /// purpose and may be linked to every other token.
-    fn work(&self) -> usize {
-        let Self::OptOut { tokens, purposes, children, .. } = self else {
-            return 0;
-        };
-        let namespaces = iter::once(tokens).chain(children.iter().map(|(_, tokens)| tokens));
-        let work = namespaces.map(|tokens| tokens.len() * (purposes.len() + tokens.len()));
-        work.sum()
-    }
 }
 
 impl ImportChunk {
-    /// Returns the number of rows that a command should have at most. A row about a person with
-    /// links takes about ten times as long to apply, so a sample of the rows is looked up.
-    pub fn max_rows(&self, state: &State) -> usize {
-        let mut sample = self.rows.iter().step_by(SAMPLE_STRIDE);
-        let has_links = sample.any(|row| {
-            let ImportRow::OptOut { tokens, .. } = row else {
-                return false;
-            };
-            state.has_links(&self.namespace, tokens)
-        });
-        if has_links { limits::LINKED_IMPORT_CHUNK_ROWS } else { limits::MAX_IMPORT_CHUNK_ROWS }
-    }
-
-    /// Splits the chunk into chunks of at most `max_rows` rows that each form one command.
-    pub fn split(self, max_rows: usize) -> Vec<Self> {
+    /// Splits the chunk into chunks that each form one command.
+    pub fn split(self, state: &State) -> Vec<Self> {
         let mut next_row = self.first_row;
-        let parts = ImportRow::split_at_most(self.rows, max_rows).into_iter().map(|rows| {
+        let parts = ImportRow::split(self.rows, state, &self.namespace).into_iter().map(|rows| {
             let first_row = next_row;
             next_row += rows.len() as u64;
             Self {
@@ -84,10 +75,11 @@ impl ImportChunk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::{names, subjects};
+    use crate::fixtures::{StateHarness, names, subjects};
 
     #[test]
     fn rows_with_many_tokens_form_smaller_commands() {
+        let state = StateHarness::new().state;
         let sizes = |tokens: &[u8], rows: usize| {
             let row = ImportRow::OptOut {
                 tokens: subjects(tokens),
@@ -96,7 +88,7 @@ mod tests {
                 children: Vec::new(),
                 is_bounce: false,
             };
-            let parts = ImportRow::split(vec![row; rows]);
+            let parts = ImportRow::split(vec![row; rows], &state, &Namespace::default_namespace());
             parts.iter().map(Vec::len).collect::<Vec<_>>()
         };
         assert_eq!(sizes(&[1], 1_001), [1_000, 1]);

@@ -1,22 +1,17 @@
-//! Encoding of journal leaves and import rows without intermediate messages.
+//! Encoding of journal leaves without intermediate messages.
 //!
-//! The bytes are the same as those of `v1::Leaf` and `persisted::ImportRow`. Leaves are hashed into
-//! the Merkle tree, so their encoding must never change.
+//! The bytes are the same as those of `v1::Leaf`. Leaves are hashed into the Merkle tree, so their
+//! encoding must never change.
 
 use bytes::Bytes;
-use prost::Message as _;
-use refrain_proto::{
-    persisted,
-    v1::{Leaf, leaf},
-};
+use refrain_proto::v1::{Leaf, leaf};
 use uuid::Uuid;
 
 use super::{
     DecodeError, Stored, decode,
-    wire::{Fields, Value, Writer, read_fields},
+    wire::{Fields, Value, Writer},
 };
 use crate::{
-    command::ImportRow,
     event::{Detail, Event, EventToken, ListRef},
     ids::{EventId, Millis, RequestId},
     names::{Namespace, Principal},
@@ -191,7 +186,7 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
     leaf.number(38, *is_backdated);
 }
 
-fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
+pub(super) fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
     message.bytes(1, subject.identifier_type.as_str());
     message.bytes(2, subject.token.to_bytes());
     message.optional_bytes(3, subject.parent_token);
@@ -201,7 +196,7 @@ fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
     }
 }
 
-fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
+pub(super) fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
     let fields = Fields::<6>::of(message)?;
     Some(SubjectToken {
         identifier_type: fields.delimited(1).name()?,
@@ -213,62 +208,10 @@ fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
     })
 }
 
-fn read_request_id(value: Value<'_>) -> Option<RequestId> {
+pub(super) fn read_request_id(value: Value<'_>) -> Option<RequestId> {
     RequestId::from_uuid(Uuid::from_bytes(value.array()?)).ok()
 }
 
-fn read_region(value: Value<'_>) -> Option<Region> {
+pub(super) fn read_region(value: Value<'_>) -> Option<Region> {
     Region::from_stored(value.text()?)
-}
-
-/// Appends a row as a `persisted::ImportRow`.
-pub fn write_row(row: &ImportRow, buffer: &mut Vec<u8>) {
-    let message = &mut Writer(buffer);
-    let ImportRow::OptOut { tokens, purposes, expressed_at, children, is_bounce } = row else {
-        return message.number(3, true);
-    };
-    for token in tokens {
-        message.nested(1, |subject| write_subject(token, subject));
-    }
-    for purpose in purposes {
-        message.bytes(2, purpose.as_str());
-    }
-    message.optional(4, expressed_at.map(|at| at.0));
-    for child in children {
-        let child: persisted::Elsewhere = child.store();
-        message.nested(5, |message| child.encode_raw(message.0));
-    }
-    message.number(6, *is_bounce);
-}
-
-impl Stored<Bytes> for ImportRow {
-    fn store(&self) -> Bytes {
-        let mut buffer = Vec::with_capacity(64);
-        write_row(self, &mut buffer);
-        buffer.into()
-    }
-
-    fn load(message: &Bytes) -> Result<Self, DecodeError> {
-        let (mut tokens, mut purposes) = (Vec::with_capacity(1), Vec::with_capacity(1));
-        let (mut refused, mut expressed_at, mut children) = (false, None, Vec::new());
-        let mut is_bounce = false;
-        let read = read_fields(message, |number, value| {
-            match number {
-                1 => tokens.push(read_subject(value)?),
-                2 => purposes.push(value.name()?),
-                3 => refused = value.number::<u64>()? != 0,
-                4 => expressed_at = Some(Millis(value.number()?)),
-                5 => children.push(decode::<persisted::Elsewhere, _>(value.bytes()?).ok()?),
-                6 => is_bounce = value.number::<u64>()? != 0,
-                _ => {}
-            }
-            Some(())
-        });
-        read.ok_or(DecodeError::Damaged("ImportRow"))?;
-        Ok(if refused {
-            Self::Refused
-        } else {
-            Self::OptOut { tokens, purposes, expressed_at, children, is_bounce }
-        })
-    }
 }

@@ -161,7 +161,7 @@ messages! {
     ReportSignal = persisted::ReportSignal {
         request_id, namespace, tokens, signal, schema_version, service, children, opaque_key
     }
-    ImportChunk = persisted::ImportChunk {
+    ImportChunk = persisted::Rows {
         import_id, namespace, schema_version, first_row, rows, list, complete
     }
     CompleteImport = persisted::CompleteImport { baseline_purposes }

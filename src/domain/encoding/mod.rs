@@ -2,10 +2,11 @@
 //! nodes.
 
 mod command;
-pub(crate) mod direct;
+mod direct;
 mod fields;
 mod preference;
 mod reply;
+pub(crate) mod row;
 mod values;
 pub mod wire;
 

@@ -27,7 +27,7 @@ impl State {
     /// Applies the next committed command.
     ///
     /// A rejected command has only two effects: it advances the state's clock, and it ends any
-    /// overrides and imports that have expired by that time.
+    /// overrides, imports and cached replies that have expired by that time.
     pub fn apply(&mut self, command: &Command) -> Applied {
         self.observe_clock(command.received_at);
         let personal = self.without_groups(command);
@@ -37,6 +37,7 @@ impl State {
         apply.end_idle_imports();
         let reply = apply.apply_once();
         let reply = apply.record_repeats().and(reply);
+        apply.state.shrink_requests();
         Applied { reply, events: apply.events }
     }
 }
@@ -62,7 +63,8 @@ impl Apply<'_> {
         let key = command.body.opaque_key();
         let original_id = key.and_then(|key| self.state.opaque_keys.request(key));
         let id = original_id.unwrap_or(id);
-        let cached = self.state.requests.lookup(id, &digest, self.state.log_time);
+        let may_grow = self.state.supports(Feature::GrowingIdempotency);
+        let cached = self.state.requests.lookup(id, &digest, self.state.log_time, may_grow);
         let opts_out = self.state.has_opt_outs(&command.body);
         let retried = cached.is_some();
         let reply = match cached {

@@ -7,10 +7,15 @@ use crate::{
     rejection::Rejection,
 };
 
+/// Maximum number of entries that one command evicts, so that a table shrinks without a stall.
+const MAX_EVICTIONS: usize = 4_096;
+
 /// A value stored in an idempotency table.
 pub trait Entry: Clone {
-    /// The maximum number of entries.
+    /// The number of entries that are kept whatever their age.
     const CAPACITY: usize;
+    /// The factor by which a table that may grow exceeds its capacity at most.
+    const GROWTH: usize = 1;
     /// The minimum retention time in milliseconds. If the table is full and no entry is old enough
     /// to evict, new IDs are rejected.
     const WINDOW_MS: u64;
@@ -38,8 +43,8 @@ impl<E: Entry> IdempotencyTable<E> {
 
     /// Checks that a new ID can be inserted. The ID must not be too old or too far ahead of `now`,
     /// the latest timestamp in the log. If the table is full, it must have an entry that is old
-    /// enough to evict.
-    pub fn check_new(&self, id: RequestId, now: Millis) -> Result<(), Rejection> {
+    /// enough to evict, or room to grow.
+    pub fn check_new(&self, id: RequestId, now: Millis, may_grow: bool) -> Result<(), Rejection> {
         if Some(id) <= self.floor {
             return Err(Rejection::RequestIdExpired);
         }
@@ -58,8 +63,9 @@ impl<E: Entry> IdempotencyTable<E> {
         // The table is full, so an insert evicts the smallest ID. If the new ID is smaller than all
         // stored IDs, the new ID is the one evicted.
         let evicted = smallest.min(id);
-        if evicted.timestamp().0.saturating_add(E::WINDOW_MS) > now.0 {
-            Err(Rejection::TooManyRequests)
+        if Self::is_recent(evicted, now) {
+            (may_grow && self.entries.len() < self.capacity * E::GROWTH)
+                .ok_or(Rejection::TooManyRequests)
         } else if id == evicted {
             Err(Rejection::RequestIdExpired)
         } else {
@@ -67,21 +73,32 @@ impl<E: Entry> IdempotencyTable<E> {
         }
     }
 
-    /// Inserts an entry, evicting the smallest ID if the table is full.
+    fn is_recent(id: RequestId, now: Millis) -> bool {
+        id.timestamp().0.saturating_add(E::WINDOW_MS) > now.0
+    }
+
+    /// Inserts an entry, evicting the smallest ID if the table cannot grow.
     pub fn insert(&mut self, id: RequestId, entry: E) {
         self.entries.insert(id, entry);
-        while self.entries.len() > self.capacity
-            && let Some(first) = self.entries.first_key()
-        {
-            self.entries.remove(first);
-            self.floor = self.floor.max(Some(first));
+        while self.entries.len() > self.capacity * E::GROWTH {
+            self.floor = self.floor.max(self.entries.pop_first());
+        }
+    }
+
+    /// Evicts old entries while the table exceeds its capacity.
+    pub fn shrink(&mut self, now: Millis) {
+        for _ in 0..self.entries.len().saturating_sub(self.capacity).min(MAX_EVICTIONS) {
+            if self.entries.first_key().is_some_and(|first| Self::is_recent(first, now)) {
+                return;
+            }
+            self.floor = self.floor.max(self.entries.pop_first());
         }
     }
 
     /// Evicts all IDs up to and including `last`.
     pub fn evict_through(&mut self, last: RequestId) {
-        while let Some(first) = self.entries.first_key().filter(|first| *first <= last) {
-            self.entries.remove(first);
+        while self.entries.first_key().is_some_and(|first| first <= last) {
+            self.entries.pop_first();
         }
         self.floor = self.floor.max(Some(last));
     }

@@ -142,19 +142,10 @@ const PREFETCHED_ROWS: usize = 8;
 
 impl Apply<'_> {
     fn prefetch(&self, rows: &[ImportRow]) {
-        let mut all = Vec::new();
-        for row in rows.iter().take(PREFETCHED_ROWS) {
-            let ImportRow::OptOut { tokens, .. } = row else {
-                continue;
-            };
-            for SubjectToken { token, suffix, .. } in tokens {
-                all.push(*token);
-                all.extend(
-                    suffix.as_ref().map(|digits| crate::Token { bytes: digits.token, ..*token }),
-                );
-            }
-        }
-        self.state.records.prefetch(&all);
+        self.state.prefetch_subjects(rows.iter().take(PREFETCHED_ROWS).flat_map(|row| match row {
+            ImportRow::OptOut { tokens, .. } => &tokens[..],
+            ImportRow::Refused => &[],
+        }));
     }
 
     /// Applies the rows of a chunk that no earlier attempt has applied.
@@ -277,7 +268,7 @@ impl Apply<'_> {
             return is_same.then(|| import.clone()).ok_or(Rejection::RequestIdReused);
         }
         let now = self.state.log_time;
-        self.state.imports.check_new(chunk.import_id, now)?;
+        self.state.imports.check_new(chunk.import_id, now, false)?;
         Ok(Import {
             namespace: chunk.namespace.clone(),
             principal: principal.clone(),

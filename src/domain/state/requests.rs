@@ -40,6 +40,7 @@ enum PackedOutcome {
 
 impl Entry for CachedReply {
     const CAPACITY: usize = limits::MAX_IDEMPOTENCY_ENTRIES;
+    const GROWTH: usize = limits::MAX_RECENT_IDEMPOTENCY_ENTRIES / limits::MAX_IDEMPOTENCY_ENTRIES;
     const WINDOW_MS: u64 = limits::IDEMPOTENCY_WINDOW_MS;
 }
 
@@ -79,6 +80,11 @@ impl State {
         if let Some(key) = key {
             self.opaque_keys.insert(key, id);
         }
+    }
+
+    /// Evicts the old requests that exceed the table's capacity. Runs after every command.
+    pub fn shrink_requests(&mut self) {
+        self.requests.shrink(self.log_time);
         self.opaque_keys.evict_through(self.requests.floor());
     }
 
@@ -129,11 +135,17 @@ impl State {
 impl Requests {
     /// Returns the cached reply for a retry, a rejection if the ID cannot be used, or `None` for a
     /// new request.
-    pub fn lookup(&self, id: RequestId, digest: &[u8; 16], now: Millis) -> Option<Reply> {
+    pub fn lookup(
+        &self,
+        id: RequestId,
+        digest: &[u8; 16],
+        now: Millis,
+        may_grow: bool,
+    ) -> Option<Reply> {
         match self.get(id) {
             Some(cached) if cached.digest == *digest => Some(Ok(cached.outcome())),
             Some(_) => Some(Err(Rejection::RequestIdReused)),
-            None => self.check_new(id, now).err().map(Err),
+            None => self.check_new(id, now, may_grow).err().map(Err),
         }
     }
 }
@@ -162,63 +174,85 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn table_matches_btree_map_model(
-            steps in proptest::collection::vec((0u16..30_000, 0u64..300), 0..1_500),
-            capacity in 1usize..900,
-        ) {
-            let mut table = Requests::default();
-            table.set_capacity(capacity);
-            let mut map = BTreeMap::new();
-            let mut floor = None;
-            let mut now = 20_000;
-            for (n, passed) in steps {
-                now += passed;
-                let first = map.first_key_value().map(|(first, _)| *first);
-                let evicts = first.map(|first: u16| first.min(n)).filter(|_| map.len() == capacity);
-                let is_recent = |n: u16| u64::from(n) + limits::IDEMPOTENCY_WINDOW_MS > now;
-                match table.lookup(id(n), &[1; 16], Millis(now)) {
-                    Some(Ok(outcome)) => prop_assert_eq!(map.get(&n), Some(&outcome)),
-                    None => {
-                        prop_assert!(!map.contains_key(&n));
-                        prop_assert!(Some(n) > floor);
-                        prop_assert!(evicts.is_none_or(|evicts| !is_recent(evicts) && evicts != n));
-                        table.insert(id(n), cached_reply(n));
-                        map.insert(n, outcome(n));
-                        if evicts.is_some() {
-                            floor = map.pop_first().map(|(n, _)| n);
+            #[test]
+            fn table_matches_btree_map_model(
+                steps in proptest::collection::vec((0u16..30_000, 0u64..300), 0..1_500),
+                capacity in 1usize..900,
+            ) {
+                let mut table = Requests::default();
+                table.set_capacity(capacity);
+                let mut map = BTreeMap::new();
+                let mut floor = None;
+                let mut now = 20_000;
+                for (n, passed) in steps {
+                    now += passed;
+                    let first = map.first_key_value().map(|(first, _)| *first);
+                    let evicts = first.map(|first: u16| first.min(n)).filter(|_| map.len() == capacity);
+                    let is_recent = |n: u16| u64::from(n) + limits::IDEMPOTENCY_WINDOW_MS > now;
+                    match table.lookup(id(n), &[1; 16], Millis(now), false) {
+                        Some(Ok(outcome)) => prop_assert_eq!(map.get(&n), Some(&outcome)),
+                        None => {
+                            prop_assert!(!map.contains_key(&n));
+                            prop_assert!(Some(n) > floor);
+                            prop_assert!(evicts.is_none_or(|evicts| !is_recent(evicts) && evicts != n));
+                            table.insert(id(n), cached_reply(n));
+                            table.shrink(Millis(now));
+    map.insert(n, outcome(n));
+                            if evicts.is_some() {
+                                floor = map.pop_first().map(|(n, _)| n);
+                            }
+                        }
+                        Some(Err(Rejection::TooManyRequests)) =>
+                            prop_assert!(evicts.is_some_and(is_recent)),
+                        Some(Err(Rejection::RequestIdExpired)) => {
+                            prop_assert!(!is_recent(n));
+                            prop_assert!(Some(n) <= floor || evicts == Some(n));
+                        }
+                        Some(Err(rejection)) => {
+                            prop_assert_eq!(rejection.reason(), "REQUEST_ID_INVALID");
+                            prop_assert!(u64::from(n) > now + limits::MAX_REQUEST_ID_AHEAD_MS);
                         }
                     }
-                    Some(Err(Rejection::TooManyRequests)) =>
-                        prop_assert!(evicts.is_some_and(is_recent)),
-                    Some(Err(Rejection::RequestIdExpired)) => {
-                        prop_assert!(!is_recent(n));
-                        prop_assert!(Some(n) <= floor || evicts == Some(n));
-                    }
-                    Some(Err(rejection)) => {
-                        prop_assert_eq!(rejection.reason(), "REQUEST_ID_INVALID");
-                        prop_assert!(u64::from(n) > now + limits::MAX_REQUEST_ID_AHEAD_MS);
-                    }
+                    prop_assert!(floor.is_none_or(|floor| !is_recent(floor)));
+                    prop_assert_eq!(table.len(), map.len());
+                    prop_assert_eq!(table.floor(), floor.map(id));
                 }
-                prop_assert!(floor.is_none_or(|floor| !is_recent(floor)));
-                prop_assert_eq!(table.len(), map.len());
-                prop_assert_eq!(table.floor(), floor.map(id));
+                let actual: Vec<_> = table.iter().map(|(id, _)| id).collect();
+                let expected: Vec<_> = map.keys().map(|n| id(*n)).collect();
+                prop_assert_eq!(actual, expected);
             }
-            let actual: Vec<_> = table.iter().map(|(id, _)| id).collect();
-            let expected: Vec<_> = map.keys().map(|n| id(*n)).collect();
-            prop_assert_eq!(actual, expected);
         }
+
+    #[test]
+    fn table_grows_while_entries_are_recent_and_shrinks_afterward() {
+        let mut table = Requests::default();
+        table.set_capacity(2);
+        let max = u16::try_from(2 * CachedReply::GROWTH).unwrap();
+        for n in 0..max {
+            assert_eq!(table.lookup(id(n), &[1; 16], Millis(100), true), None);
+            table.insert(id(n), cached_reply(n));
+            table.shrink(Millis(100));
+        }
+        let lookup = |n, now| table.lookup(id(n), &[1; 16], Millis(now), true);
+        assert_eq!(lookup(0, 100), Some(Ok(outcome(0))));
+        assert_eq!(lookup(max, 100), Some(Err(Rejection::TooManyRequests)));
+        assert_eq!(lookup(max, limits::IDEMPOTENCY_WINDOW_MS), None);
+
+        table.shrink(Millis(limits::IDEMPOTENCY_WINDOW_MS + 4));
+        assert_eq!(table.floor(), Some(id(4)));
+        table.shrink(Millis(2 * limits::IDEMPOTENCY_WINDOW_MS));
+        assert_eq!((table.len(), table.floor()), (2, Some(id(max - 3))));
     }
 
     #[test]
     fn reused_and_future_ids_are_rejected() {
         let mut table = Requests::default();
         table.insert(id(5), cached_reply(5));
-        let reused = table.lookup(id(5), &[2; 16], Millis(0));
+        let reused = table.lookup(id(5), &[2; 16], Millis(0), true);
         assert_eq!(reused, Some(Err(Rejection::RequestIdReused)));
         let far = RequestId::new(Millis(limits::MAX_REQUEST_ID_AHEAD_MS + 8), [0; 10]);
-        let too_far = table.lookup(far, &[1; 16], Millis(7)).unwrap();
+        let too_far = table.lookup(far, &[1; 16], Millis(7), true).unwrap();
         assert_eq!(too_far.unwrap_err().reason(), "REQUEST_ID_INVALID");
-        assert_eq!(table.lookup(far, &[1; 16], Millis(8)), None);
+        assert_eq!(table.lookup(far, &[1; 16], Millis(8), true), None);
     }
 }

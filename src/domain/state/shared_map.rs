@@ -88,6 +88,17 @@ impl<K: Ord + Copy, V: Clone> SharedMap<K, V> {
         }
     }
 
+    /// Removes the first entry and returns its key.
+    pub fn pop_first(&mut self) -> Option<K> {
+        let entries = Arc::make_mut(self.chunks.front_mut()?);
+        let (key, _) = entries.pop_front()?;
+        if entries.is_empty() {
+            self.chunks.pop_front();
+        }
+        self.len -= 1;
+        Some(key)
+    }
+
     pub fn remove(&mut self, key: K) -> Option<V> {
         let (chunk, at) = self.locate(key);
         let at = at.ok()?;
@@ -163,6 +174,7 @@ mod tests {
                     2 => prop_assert!(
                         shared.range(key).eq(map.range(key..).map(|(key, value)| (*key, value)))
                     ),
+                    3 => prop_assert_eq!(shared.pop_first(), map.pop_first().map(|(key, _)| key)),
                     _ => {
                         shared.insert(key, number);
                         map.insert(key, number);

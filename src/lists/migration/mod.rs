@@ -186,9 +186,6 @@ impl Export {
                 values[0].filler = Filler::No;
             }
             for parsed in values {
-                // A numbered address such as `na1990@example.com` is rarely shared.
-                let is_numbered =
-                    parsed.text.contains('@') && parsed.text.contains(char::is_numeric);
                 let error = match parsed.result {
                     _ if is_placeholder(&parsed.text) => continue,
                     _ if parsed.filler == Filler::Yes => {
@@ -197,7 +194,7 @@ impl Export {
                     }
                     _ if parsed.has_unknown_country => UNKNOWN_COUNTRY,
                     _ if record.has_guessed_encoding && !parsed.text.is_ascii() => GUESSED_ENCODING,
-                    _ if links && parsed.filler == Filler::Possibly && !is_numbered => {
+                    _ if links && parsed.filler == Filler::Possibly => {
                         "the value may be a placeholder; if it is real, use `refrain opt-in`"
                     }
                     Ok(identifier) => {

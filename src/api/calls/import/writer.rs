@@ -278,8 +278,7 @@ impl<'a> Import<'a> {
         let first_row = self.first_row;
         self.first_row += rows.len() as u64;
         let chunk = self.chunk(first_row, rows);
-        let max_rows = self.api.authority().with_local_state(|state| chunk.max_rows(state));
-        for part in chunk.split(max_rows) {
+        for part in self.api.authority().with_local_state(|state| chunk.split(state)) {
             self.finish_writes(PENDING_WRITES - 1).await?;
             let digest = Some(self.converter.settings.digest());
             let retry = (!self.pending_writes.is_empty()).then(|| (part.clone(), digest));

@@ -44,7 +44,7 @@ impl Api {
             Ok((rows, skipped))
         });
         let (rows, skipped) = resolved.await?;
-        for rows in ImportRow::split(rows) {
+        for rows in authority.with_local_state(|state| ImportRow::split(rows, state, namespace)) {
             let body = Body::AppendRows(AppendRows {
                 namespace: namespace.clone(),
                 list: ListName::parse(LIST)?,

@@ -2,57 +2,52 @@
 //! their address.
 
 use refrain_auth::{Caller, Permission};
-use refrain_authority::AckLevel;
 use refrain_domain::{
     Body, OpaqueKey, Principal, Proposal, PurposeName, Rejection, ServiceName, SetPreference,
     Signal, TokenRole,
 };
-use refrain_proto::v1::{Evidence, Identifier, SetPreferencesRequest, SetPreferencesResponse};
+use refrain_proto::v1::{Evidence, SetPreferencesRequest};
 use tokio::time::Instant;
 
 use super::signed_path;
 use crate::{
-    Api, Call,
-    convert::{self, Converter},
-    limits,
+    Api,
+    calls::rows::{Round, Tokens},
+    convert, limits,
     status::{Failure, Input},
 };
 
-impl Api {
-    /// Records an unconfirmed opt-in, and returns a response with the path of the confirmation
-    /// page.
-    pub async fn request_confirmation(
-        &self,
-        call: &Call,
+impl Round<'_> {
+    /// Returns the command for an unconfirmed opt-in, and the path of the confirmation page.
+    pub(in crate::calls) async fn convert_unconfirmed(
+        &mut self,
         request: &SetPreferencesRequest,
-        identifiers: &[Identifier],
-        converter: &Converter<'_>,
-        deadline: Instant,
-    ) -> Result<SetPreferencesResponse, Failure> {
+        identifier_count: usize,
+        tokens: Tokens,
+    ) -> Result<(SetPreference, String), Failure> {
         if !request.opt_out.is_empty() {
             return Err(Rejection::ConsentInvalid {
                 why: "`confirm` applies only to opt-ins: send the opt-outs in a separate request",
             }
             .into());
         }
-        if identifiers.len() > limits::MAX_LINK_IDENTIFIERS
+        if identifier_count > limits::MAX_LINK_IDENTIFIERS
             || request.opt_in.len() > limits::MAX_LINK_PURPOSES
         {
             return Err(Input::LinkTooLarge.into());
         }
         let evidence = request.evidence.clone().ok_or(Rejection::EvidenceRequired)?;
-        let tokens = converter.preference_tokens(identifiers, false)?;
+        let tokens = convert::preference_tokens(tokens?, false);
         let purposes = convert::purposes(&request.opt_in)?;
-        let (id, opaque_key) = self.idempotency_key(call, &request.request_id)?;
-        let request_id =
-            self.linearizable_request_id(id, call.deadline.arrived_at, deadline).await?;
+        let (id, opaque_key) = self.api.idempotency_key(self.call, &request.request_id)?;
+        let request_id = self.linearizable_request_id(id).await?;
         // The request time normally comes from the timestamp in the request ID. An opaque
         // idempotency key has no timestamp, so use `expressed_at` in that case.
         let expressed_at = if opaque_key.is_some() { request.expressed_at } else { None };
         let expressed_at = expressed_at.as_ref().map(convert::time).transpose()?;
         let unconfirmed = SetPreference {
             request_id,
-            namespace: converter.settings.namespace.clone(),
+            namespace: self.namespace().clone(),
             tokens,
             denied: purposes.clone(),
             opt_in: Vec::new(),
@@ -62,7 +57,7 @@ impl Api {
             if_last_revision: request.if_last_revision,
             expressed_at,
             arrived_at: None,
-            evidence: Some(self.encrypt_evidence(evidence, deadline).await?),
+            evidence: Some(self.api.encrypt_evidence(evidence, self.deadline).await?),
             service: ServiceName::parse(&request.service)?,
             region: convert::region(&request.region)?,
             valid_for_days: request.valid_for_days,
@@ -74,7 +69,7 @@ impl Api {
         };
         let mut confirmed = SetPreference {
             denied: Vec::new(),
-            opt_in: purposes.clone(),
+            opt_in: purposes,
             signal: Signal::User,
             schema_version: 0,
             min_revision: 0,
@@ -86,7 +81,7 @@ impl Api {
             tokens: unconfirmed.recorded_tokens().to_vec(),
             ..unconfirmed.clone()
         };
-        let key = &self.parts().opt_in_link_key;
+        let key = &self.api.parts().opt_in_link_key;
         let principal = Principal::parse("link")?;
         let sign = |opt_in: &SetPreference| {
             key.sign_confirmation(&Proposal {
@@ -101,18 +96,11 @@ impl Api {
                 subject.role == TokenRole::Primary
             });
         })?;
-        let namespace = unconfirmed.namespace.clone();
-        let service = unconfirmed.service.clone();
-        let written = self
-            .write_preference(call, deadline, unconfirmed, converter, AckLevel::Effective)
-            .await;
-        self.record_write_usage(&service, request.schema_version, &purposes, &written);
-        let request_id = convert::response_request_id(&request.request_id, request_id);
-        let response =
-            self.preferences_response(call, request_id, &namespace, written?, request.receipt);
-        Ok(SetPreferencesResponse { confirmation_path: path, ..response.await? })
+        Ok((unconfirmed, path))
     }
+}
 
+impl Api {
     /// Verifies a confirmation link and returns the opt-in that it contains.
     ///
     /// The link's key is not derived from the token key, with which a gate could forge consent.

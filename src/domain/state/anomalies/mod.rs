@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 use imports::ImportSizes;
 use refrain_proto::persisted::RuleSection;
-use window_counter::{Subject, WindowCounter};
+use window_counter::{Rule, Subject, WindowCounter};
 
 use super::apply::Apply;
 use super::hash::{RowTag, Sum};
@@ -26,6 +26,7 @@ use crate::{
     },
     encoding::DecodeError,
     event::{Detail, Event, EventKind},
+    feature::Feature,
     ids::{Millis, Revision},
     limits,
     names::{Namespace, Principal},
@@ -151,25 +152,25 @@ impl Apply<'_> {
         namespace_id: NamespaceId,
         tokens: &[(SubjectToken, bool)],
     ) {
-        let now = self.log_time_secs();
         let settings = self.state.anomaly_settings();
         let window_s = settings.subject_window_s;
+        let flips_rule = self.counting_rule(window_s, settings.subject_turns);
+        let changes_rule = self.counting_rule(window_s, settings.subject_changes);
+        let caller_rule = self.counting_rule(settings.caller_window_s, settings.caller_changes);
         let tables = &mut self.state.anomalies;
         let mut flapping = None;
         let mut many = None;
         for (subject, flipped) in tokens {
             let key = (namespace_id, subject.token);
             if *flipped {
-                let flips = tables.flips.count(&key, now, window_s, settings.subject_turns);
+                let flips = tables.flips.count(&key, flips_rule);
                 flapping = flapping.or(flips.map(|count| (subject, count)));
             }
-            let changes = tables.changes.count(&key, now, window_s, settings.subject_changes);
+            let changes = tables.changes.count(&key, changes_rule);
             many = many.or(changes.map(|count| (subject, count)));
         }
         let caller = &self.command.principal;
-        let caller_s = settings.caller_window_s;
-        let caller_changes = settings.caller_changes;
-        let burst = tables.callers.count(caller, now, caller_s, caller_changes);
+        let burst = tables.callers.count(caller, caller_rule);
 
         let subject_anomalies = [
             (AnomalyKind::Flapping, flapping, settings.subject_turns),
@@ -192,8 +193,8 @@ impl Apply<'_> {
                 kind: AnomalyKind::Burst,
                 subject: None,
                 count,
-                expected: u64::from(caller_changes),
-                window_s: caller_s,
+                expected: u64::from(caller_rule.threshold),
+                window_s: caller_rule.window_s,
             };
             // Report the anomaly as cluster-wide, because a principal does not belong to a
             // namespace.
@@ -210,11 +211,11 @@ impl Apply<'_> {
         subject: &SubjectToken,
         max: usize,
     ) {
-        let now = self.log_time_secs();
         let window_s = self.state.anomaly_settings().subject_window_s;
+        let rule = self.counting_rule(window_s, 1);
         let key = (namespace_id, subject.token);
         let shared = &mut self.state.anomalies.shared;
-        if shared.count(&key, now, window_s, 1).is_some() {
+        if shared.count(&key, rule).is_some() {
             let max = max as u64;
             let anomaly = Anomaly {
                 kind: AnomalyKind::SharedIdentifier,
@@ -235,12 +236,12 @@ impl Apply<'_> {
         subject: Option<&SubjectToken>,
         digest: &[u8; 16],
     ) {
-        let now = self.log_time_secs();
         let settings = self.state.anomaly_settings();
         let window_s = settings.repeat_window_s;
         let expected = settings.repeats;
+        let rule = self.counting_rule(window_s, expected);
         let repeats = &mut self.state.anomalies.repeats;
-        if let Some(count) = repeats.count(digest, now, window_s, expected) {
+        if let Some(count) = repeats.count(digest, rule) {
             let anomaly = Anomaly {
                 kind: AnomalyKind::Repeated,
                 subject: subject.cloned(),
@@ -268,7 +269,8 @@ impl Apply<'_> {
         let _ = self.record(event);
     }
 
-    fn log_time_secs(&self) -> u64 {
-        self.state.log_time.0 / 1_000
+    fn counting_rule(&self, window_s: u32, threshold: u32) -> Rule {
+        let uses_array = self.state.supports(Feature::FirstOccurrences);
+        Rule { now: self.state.log_time.0 / 1_000, window_s, threshold, uses_array }
     }
 }

@@ -3,7 +3,7 @@
 use refrain_proto::persisted::{self, CountedSecond, RecentCount, RunningImport, UsageSection};
 
 use super::imports::ImportSize;
-use super::window_counter::{KeyCounts, Subject};
+use super::window_counter::{Key, KeyCounts, Subject, WindowCounter};
 use super::{Anomalies, AnomalyEntry};
 use crate::{
     anomaly::AnomalyKind,
@@ -17,24 +17,22 @@ use crate::{
 
 impl Anomalies {
     pub fn sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
-        let subject_row = |kind| {
-            move |((namespace, token), entry): (&Subject, &KeyCounts)| RecentCount {
-                namespace: u32::from(namespace.0),
-                token: token.store(),
-                ..store_counts(kind, entry)
-            }
+        let subject = |(namespace, token): &Subject, row| RecentCount {
+            namespace: u32::from(namespace.0),
+            token: token.store(),
+            ..row
         };
-        let flips = self.flips.iter().map(subject_row(AnomalyKind::Flapping));
-        let changes = self.changes.iter().map(subject_row(AnomalyKind::ManyChanges));
-        let callers = self.callers.iter().map(|(principal, entry)| RecentCount {
+        let flips = rows(&self.flips, AnomalyKind::Flapping, subject);
+        let changes = rows(&self.changes, AnomalyKind::ManyChanges, subject);
+        let callers = rows(&self.callers, AnomalyKind::Burst, |principal, row| RecentCount {
             principal: principal.to_string(),
-            ..store_counts(AnomalyKind::Burst, entry)
+            ..row
         });
-        let repeats = self.repeats.iter().map(|(digest, entry)| RecentCount {
+        let repeats = rows(&self.repeats, AnomalyKind::Repeated, |digest, row| RecentCount {
             digest: digest.store(),
-            ..store_counts(AnomalyKind::Repeated, entry)
+            ..row
         });
-        let shared = self.shared.iter().map(subject_row(AnomalyKind::SharedIdentifier));
+        let shared = rows(&self.shared, AnomalyKind::SharedIdentifier, subject);
         let counts = flips.chain(changes).chain(callers).chain(repeats).chain(shared);
         let running = self.imports.running.iter().map(|(id, size)| store_import(*id, size));
         let last = self.imports.last.values().map(|(id, size)| store_import(*id, size));
@@ -60,12 +58,6 @@ impl Anomalies {
 
     pub fn restore(&mut self, section: &UsageSection) -> Result<(), DecodeError> {
         for row in &section.recent_counts {
-            let seconds = row.seconds.iter();
-            let entry = KeyCounts {
-                seconds: seconds.map(|second| (second.at_s, second.count)).collect(),
-                last: row.last_s,
-                quiet_until: row.quiet_until_s,
-            };
             let subject = || {
                 Ok::<_, DecodeError>((
                     NamespaceId::stored(row.namespace)?,
@@ -73,11 +65,15 @@ impl Anomalies {
                 ))
             };
             let new = match AnomalyKind::load(&row.kind)? {
-                AnomalyKind::Flapping => self.flips.restore(subject()?, entry),
-                AnomalyKind::ManyChanges => self.changes.restore(subject()?, entry),
-                AnomalyKind::Burst => self.callers.restore(Stored::load(&row.principal)?, entry),
-                AnomalyKind::Repeated => self.repeats.restore(Stored::load(&row.digest)?, entry),
-                AnomalyKind::SharedIdentifier => self.shared.restore(subject()?, entry),
+                AnomalyKind::Flapping => restore(&mut self.flips, subject()?, row),
+                AnomalyKind::ManyChanges => restore(&mut self.changes, subject()?, row),
+                AnomalyKind::Burst => {
+                    restore(&mut self.callers, Stored::load(&row.principal)?, row)
+                }
+                AnomalyKind::Repeated => {
+                    restore(&mut self.repeats, Stored::load(&row.digest)?, row)
+                }
+                AnomalyKind::SharedIdentifier => restore(&mut self.shared, subject()?, row),
                 AnomalyKind::ImportSize => false,
             };
             if !new {
@@ -121,16 +117,31 @@ impl Anomalies {
     }
 }
 
-fn store_counts(kind: AnomalyKind, entry: &KeyCounts) -> RecentCount {
-    let seconds =
-        entry.seconds.iter().map(|(at_s, count)| CountedSecond { at_s: *at_s, count: *count });
-    RecentCount {
-        kind: kind.store(),
-        seconds: seconds.collect(),
-        last_s: entry.last,
-        quiet_until_s: entry.quiet_until,
-        ..RecentCount::default()
+/// Returns a counter's rows, to which `with_key` adds their keys.
+fn rows<K: Key>(
+    counter: &WindowCounter<K>,
+    kind: AnomalyKind,
+    with_key: fn(&K, RecentCount) -> RecentCount,
+) -> impl Iterator<Item = RecentCount> {
+    let row = move |last_s| RecentCount { kind: kind.store(), last_s, ..RecentCount::default() };
+    let counted = counter.iter().map(move |(key, entry)| {
+        let seconds = entry.seconds.iter().map(|&(at_s, count)| CountedSecond { at_s, count });
+        let (seconds, quiet_until_s) = (seconds.collect(), entry.quiet_until);
+        with_key(key, RecentCount { seconds, quiet_until_s, ..row(entry.last) })
+    });
+    let first = counter.first_occurrences();
+    counted.chain(
+        first.map(move |(key, at)| with_key(key, RecentCount { is_first: true, ..row(*at) })),
+    )
+}
+
+/// Inserts a row into its counter. Returns `false` if it is a duplicate.
+fn restore<K: Key>(counter: &mut WindowCounter<K>, key: K, row: &RecentCount) -> bool {
+    if row.is_first {
+        return counter.restore_first(key, row.last_s);
     }
+    let seconds = row.seconds.iter().map(|second| (second.at_s, second.count)).collect();
+    counter.restore(key, KeyCounts { seconds, last: row.last_s, quiet_until: row.quiet_until_s })
 }
 
 fn store_import(id: RequestId, size: &ImportSize) -> RunningImport {

@@ -39,8 +39,8 @@ struct ChangeLogEntry {
     index: u64,
     command: EventId,
     revision: Revision,
-    touched: Box<[Key]>,
-    removed: Box<[Key]>,
+    touched: Vec<Key>,
+    removed: Vec<Key>,
 }
 
 impl ChangeLogEntry {
@@ -61,8 +61,20 @@ pub struct GateDelta {
     resets_time: bool,
 }
 
+impl GateDelta {
+    /// Adds the changes of the entry's next commands.
+    pub fn extend(&mut self, next: Self) {
+        let ChangeLogEntry { index: _, command, revision, touched, removed } = next.entry;
+        (self.entry.command, self.entry.revision) = (command, revision);
+        self.entry.touched.extend(touched);
+        self.entry.removed.extend(removed);
+        self.changes_rules |= next.changes_rules;
+        self.resets_time |= next.resets_time;
+    }
+}
+
 impl State {
-    /// Applies the commands of the log entry at `index`. If any gate is registered, also returns
+    /// Applies commands of the log entry at `index`. If any gate is registered, also returns
     /// the changes for [`ChangeLog::record`].
     pub fn apply_at(
         &mut self,
@@ -86,8 +98,8 @@ impl State {
                 index,
                 command: last.event_id,
                 revision: self.revision,
-                touched: touched.into(),
-                removed: removed.into(),
+                touched,
+                removed,
             },
             resets_time: kinds.any(|kind| kind == EventKind::TimeReset),
             changes_rules: changes_rules || version != self.namespaces.version(),
@@ -138,7 +150,7 @@ fn may_change_rules(kind: EventKind) -> bool {
 impl ChangeLog {
     /// Records the result of [`State::apply_at`]. Must be called for every log entry, in order.
     pub fn record(&mut self, delta: Option<GateDelta>) {
-        let Some(delta) = delta else {
+        let Some(mut delta) = delta else {
             *self = Self::default();
             return;
         };
@@ -153,6 +165,7 @@ impl ChangeLog {
         {
             self.size -= oldest.size();
         }
+        delta.entry.touched.shrink_to_fit();
         self.size += delta.entry.size();
         self.entries.push_back(delta.entry);
     }

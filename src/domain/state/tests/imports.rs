@@ -175,7 +175,7 @@ fn large_chunk_is_split_to_fit_log() {
         }
     };
     let whole = chunk(5, (0..1_000).map(long).collect());
-    let parts = whole.clone().split(limits::MAX_IMPORT_CHUNK_ROWS);
+    let parts = whole.clone().split(&StateHarness::new().state);
     let mut next = 5;
     for part in &parts {
         assert_eq!(part.first_row, next);
@@ -189,7 +189,7 @@ fn large_chunk_is_split_to_fit_log() {
     let rows: Vec<_> = parts.into_iter().flat_map(|part| part.rows).collect();
     assert_eq!(rows, whole.rows);
     let short = chunk(0, (0..1_000).map(|_| row(1, "marketing.email")).collect());
-    assert_eq!(short.clone().split(limits::MAX_IMPORT_CHUNK_ROWS), [short]);
+    assert_eq!(short.clone().split(&StateHarness::new().state), [short]);
     let too_large = Proposal { principal: principal(), body: Body::ImportChunk(whole) };
     assert_eq!(too_large.validate().unwrap_err().reason(), "COMMAND_TOO_LARGE");
 }
@@ -197,13 +197,13 @@ fn large_chunk_is_split_to_fit_log() {
 #[test]
 fn rows_about_linked_people_form_smaller_commands() {
     let mut harness = StateHarness::new();
-    let whole = chunk(0, vec![row(1, "sale"); 250]);
+    let whole = chunk(0, vec![row(1, "sale"); 1_000]);
     let sizes = |state: &State| -> Vec<usize> {
-        whole.clone().split(whole.max_rows(state)).iter().map(|part| part.rows.len()).collect()
+        whole.clone().split(state).iter().map(|part| part.rows.len()).collect()
     };
-    assert_eq!(sizes(&harness.state), [250]);
-    harness.opt_in(&[1, 2], &["marketing"]).unwrap();
-    assert_eq!(sizes(&harness.state), [100, 100, 50]);
+    assert_eq!(sizes(&harness.state), [1_000]);
+    harness.opt_in(&[1, 2, 3, 4], &["marketing"]).unwrap();
+    assert_eq!(sizes(&harness.state), [512, 488]);
 }
 
 #[test]

@@ -63,3 +63,48 @@ fn full_table_records_oldest_deferred_repeat() {
     let event = harness.events.last().unwrap();
     assert_eq!(event.tokens[0].subject.token.bytes[..8], [0; 8]);
 }
+
+#[test]
+fn repeated_request_has_one_event_for_all_of_its_tokens() {
+    let mut harness = StateHarness::new();
+    let people = limits::DEFERRED_REPEATS;
+    let send_all = |harness: &mut StateHarness| {
+        harness.now += 1_000;
+        for number in 0..people as u64 {
+            let mut set = harness.preference(Change::OptOut, &[1, 2, 3], &["sale"]);
+            for subject in &mut set.tokens {
+                subject.token.bytes[8..].copy_from_slice(&number.to_be_bytes());
+            }
+            harness.send(Body::SetPreference(set)).unwrap();
+        }
+    };
+    send_all(&mut harness);
+    send_all(&mut harness);
+    harness.state = restored(&harness.state);
+    send_all(&mut harness);
+    assert!((people..=2 * people).contains(&repeats(&harness)), "{}", repeats(&harness));
+    let mut events = harness.events.iter().filter(|event| event.kind == EventKind::Repeated);
+    assert!(events.all(|event| event.tokens.len() == 3));
+}
+
+#[test]
+fn repeat_reports_its_own_decisions_for_a_token_that_has_opted_in_since() {
+    let mut harness = StateHarness::new();
+    for _ in 0..2 {
+        harness.now += 1_000;
+        harness.opt_out(&[1, 2], &["marketing"]).unwrap();
+    }
+    let repeated_at = harness.state.log_time;
+    harness.now += 1_000;
+    harness.opt_in(&[2], &["marketing"]).unwrap();
+    let set = SetPreference {
+        expressed_at: Some(Millis(repeated_at.0 - 500)),
+        ..harness.preference(Change::OptIn, &[3], &["sale"])
+    };
+    harness.send(Body::SetPreference(set)).unwrap();
+    assert!(repeats(&harness) > 0);
+    for event in harness.events.iter().filter(|event| event.kind == EventKind::Repeated) {
+        let is_denied = event.decisions.contains(&(name("marketing"), Decision::Deny));
+        assert!(event.subjects().all(|one| is_denied == (*one == subject(1))), "{event:?}");
+    }
+}

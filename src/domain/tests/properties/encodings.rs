@@ -232,11 +232,37 @@ proptest! {
         let decoded = Proposal::decode(&proposal.encode()).unwrap();
         prop_assert_eq!(&decoded, &proposal);
         let encoded = EncodedProposal::new(proposal.clone(), settings_digest);
-        let encoded = EncodedProposal::decode(&encoded.bytes()).unwrap();
+        let encoded = EncodedProposal::decode(encoded.messages().next().unwrap()).unwrap();
         let command = Command { settings_digest, ..proposal.into_command(at, event_id) };
-        prop_assert_eq!(encoded.command(at, event_id), command.encode());
+        prop_assert!(encoded.commands(at, || event_id).eq([command.encode()]));
         let decoded = Command::decode(&command.encode()).unwrap();
         prop_assert_eq!(&decoded, &command);
+    }
+
+    #[test]
+    fn rows_decode_to_their_writes_at_both_levels(
+        body in bodies().prop_filter("a write about a person", Body::can_share_entry),
+        count in 1..4_usize,
+        principal in principals(),
+        at in times(),
+        event_id in event_ids(),
+        settings_digest: Option<u64>,
+    ) {
+        for (level, messages) in [(19, count), (20, 1)] {
+            let state = crate::fixtures::StateHarness::at_level(level).state;
+            let encoded = state.encode_writes(&principal, vec![body.clone(); count], settings_digest);
+            let sent = encoded.iter().flat_map(EncodedProposal::messages);
+            let received: Vec<_> = sent.map(|one| EncodedProposal::decode(one).unwrap()).collect();
+            prop_assert_eq!(received.len(), messages.max(encoded.len()));
+            prop_assert_eq!(received.iter().map(EncodedProposal::count).sum::<usize>(), count);
+            let commands = received.iter().flat_map(|one| one.commands(at, || event_id));
+            let decoded = Command::decode_entry(crate::pack(commands.collect())).unwrap();
+            prop_assert_eq!(decoded.len(), count);
+            for one in decoded {
+                let (principal, body, event_id) = (principal.clone(), body.clone(), one.event_id);
+                prop_assert_eq!(one, Command { received_at: at, event_id, principal, body, settings_digest });
+            }
+        }
     }
 
     #[test]
@@ -290,7 +316,7 @@ proptest! {
     #[test]
     fn import_rows_match_the_generated_message(row in rows()) {
         let expected = match &row {
-            ImportRow::OptOut { tokens, purposes, expressed_at, children, is_bounce } => persisted::ImportRow {
+            ImportRow::OptOut { tokens, purposes, expressed_at, children, is_bounce } => persisted::Row {
  is_bounce: *is_bounce,
                 tokens: tokens.store(),
                 purposes: purposes.store(),
@@ -298,7 +324,7 @@ proptest! {
                 expressed_at_ms: expressed_at.store(),
                 children: children.store(),
             },
-            ImportRow::Refused => persisted::ImportRow { refused: true, ..Default::default() },
+            ImportRow::Refused => persisted::Row { refused: true, ..Default::default() },
         };
         let encoded: Bytes = row.store();
         prop_assert_eq!(&encoded, &expected.encode_to_vec());

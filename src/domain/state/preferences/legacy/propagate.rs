@@ -154,7 +154,7 @@ impl State {
             let newest = same.iter().map(|(_, last_stated, _)| *last_stated).max();
             for (purpose, last_stated, subject) in same {
                 if let Some(newest) = newest.filter(|newest| newest > last_stated) {
-                    self.repeat(namespace, subject, *purpose, newest);
+                    self.repeat(namespace, (std::slice::from_ref(subject), 0), *purpose, newest);
                 }
             }
         }
@@ -226,7 +226,12 @@ impl Apply<'_> {
         if change.is_direct_statement() {
             for subject in &subjects {
                 for purpose in &change.denied {
-                    self.state.repeat(id, subject, *purpose, self.state.log_time);
+                    self.state.repeat(
+                        id,
+                        (std::slice::from_ref(subject), 0),
+                        *purpose,
+                        self.state.log_time,
+                    );
                 }
             }
         }

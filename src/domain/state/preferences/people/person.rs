@@ -97,11 +97,6 @@ impl State {
         self.is_in_family(self.namespaces.owner(partition)) || tokens.iter().any(is_linked)
     }
 
-    /// Like [`Self::may_have_links`], for a namespace that may be unknown.
-    pub(crate) fn has_links(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> bool {
-        self.namespaces.id(namespace).is_ok_and(|id| self.may_have_links(id, tokens))
-    }
-
     /// Returns the children in which a subject has an identifier that it lacks in the parent. A
     /// national phone number is a different one in a child with another phone country.
     pub fn local_subjects<'a>(&self, subject: &Subject<'a>) -> Vec<Subject<'a>> {

@@ -179,7 +179,7 @@ impl State {
         let newer = tied.ties[position + 1..].iter();
         let newer = newer.filter(|tie| tie.kind == kind && !is_listed_first(tie)).count();
         let is_latest = matches!(kind, Some(Kind::Email | Kind::Phone))
-            && Kind::of(&tied.identifier_type) == Kind::Account;
+            && Kind::of(tied.identifier_type()) == Kind::Account;
         owner == partition && newer >= if is_latest { 1 } else { RENEWAL_DISTANCE }
     }
 
@@ -205,12 +205,16 @@ impl State {
             let mut tied = self.records.tied(&key).cloned().unwrap_or_else(|| Tied::new(wanted.0));
             for (index, &(to, kind)) in wanted.1.iter().enumerate().rev() {
                 if self.needs_tie(partition, Some(&tied), &wanted, index) {
-                    tied.ties.retain(|tie| tie.to != to.bytes);
-                    tied.ties.push(match &event.list {
+                    let new = match &event.list {
                         Some(list) => {
                             Tie::imported(to, kind, ImportRange::including(None, list.number))
                         }
                         None => Tie::requested(to, kind, event.revision),
+                    };
+                    tied.edit_ties(|ties| {
+                        ties.retain(|tie| tie.to != to.bytes);
+                        ties.reserve_exact(1);
+                        ties.push(new);
                     });
                 }
             }

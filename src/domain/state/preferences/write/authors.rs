@@ -157,15 +157,15 @@ impl State {
         let key = Key::new(id, holder.token);
         let mut tied = self.records.tied(&key).cloned().unwrap_or_else(|| Tied::new(holder));
         let slot = |one: &Consent| (one.author, one.is_from_account, one.record.purpose());
-        let mut all = tied.consents.into_vec();
-        all.retain(|old| {
-            slot(old) != slot(&new) || old.record.stated_at() > new.record.stated_at()
+        tied.edit_consents(|all| {
+            all.retain(|old| {
+                slot(old) != slot(&new) || old.record.stated_at() > new.record.stated_at()
+            });
+            if all.iter().all(|old| slot(old) != slot(&new)) {
+                all.push(new);
+            }
+            all.drain(..all.len().saturating_sub(limits::MAX_AUTHORED_CONSENTS));
         });
-        if all.iter().all(|old| slot(old) != slot(&new)) {
-            all.push(new);
-        }
-        all.drain(..all.len().saturating_sub(limits::MAX_AUTHORED_CONSENTS));
-        tied.consents = all.into();
         self.records.set_tied(key, tied);
     }
 }

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use refrain_proto::persisted::{DeferredRepeat, StateHeader};
 
 use crate::state::State;
@@ -27,14 +28,24 @@ use crate::{
     feature::Feature,
     ids::Millis,
     limits,
-    names::{IdentifierType, Principal},
+    names::Principal,
     registry::PurposeId,
     rejection::Rejection,
-    token::SubjectToken,
+    token::{SubjectToken, Token, TokenRole},
 };
 
 /// Repeated opt-outs, keyed by time, subject and purpose.
-type RepeatTable = BTreeMap<(Millis, Key, PurposeId), IdentifierType>;
+type RepeatTable = BTreeMap<(Millis, Key, PurposeId), Repeat>;
+
+/// A token's place in the request that repeated its opt-out. Below feature level 20, each token
+/// counts as a request of its own.
+#[derive(Debug, Clone)]
+struct Repeat {
+    subject: SubjectToken,
+    /// The request's first token.
+    first: Token,
+    position: u32,
+}
 
 /// Repeated opt-outs that have not been written to the journal yet.
 #[derive(Debug, Clone, Default)]
@@ -52,10 +63,12 @@ impl PendingRepeats {
     pub fn rows(&self) -> Vec<DeferredRepeat> {
         self.deferred
             .iter()
-            .map(|((at, key, purpose), kind)| DeferredRepeat {
+            .map(|((at, key, purpose), repeat)| DeferredRepeat {
                 at_ms: at.0,
                 namespace: key.namespace().0.into(),
-                subject: SubjectToken::new(kind.clone(), key.token()).store(),
+                subject: repeat.subject.store(),
+                first_token: if repeat.position == 0 { Bytes::new() } else { repeat.first.store() },
+                position: repeat.position,
                 purpose: purpose.0.into(),
             })
             .collect()
@@ -67,8 +80,16 @@ impl PendingRepeats {
 
     /// Drops the deferred repeats of an erased subject.
     pub fn forget(&mut self, erased: Key) {
-        if self.deferred.keys().any(|(_, key, _)| *key == erased) {
-            Arc::make_mut(&mut self.deferred).retain(|(_, key, _), _| *key != erased);
+        if self
+            .deferred
+            .iter()
+            .any(|((_, key, _), one)| *key == erased || one.first == erased.token())
+        {
+            let deferred = Arc::make_mut(&mut self.deferred);
+            deferred.retain(|(_, key, _), _| *key != erased);
+            for one in deferred.values_mut().filter(|one| one.first == erased.token()) {
+                (one.first, one.position) = (one.subject.token, 0);
+            }
         }
     }
 
@@ -82,21 +103,28 @@ impl PendingRepeats {
                 DecodeError::Damaged("a row in `deferred_repeats` has an out-of-range purpose ID")
             })?;
             let deferred = Arc::make_mut(&mut self.deferred);
-            deferred.insert((Millis(row.at_ms), key, purpose), subject.identifier_type);
+            let first =
+                if row.position == 0 { subject.token } else { Stored::load(&row.first_token)? };
+            deferred.insert(
+                (Millis(row.at_ms), key, purpose),
+                Repeat { subject, first, position: row.position },
+            );
         }
         Ok(())
     }
 }
 
 impl State {
-    /// Marks the subject's opt-out for a purpose, if there is one, as repeated at time `at`.
+    /// Marks the opt-out of `subjects[position]` for a purpose, if there is one, as repeated at
+    /// time `at`. `subjects` are the tokens of one request.
     pub(crate) fn repeat(
         &mut self,
         namespace: NamespaceId,
-        subject: &SubjectToken,
+        (subjects, position): (&[SubjectToken], usize),
         purpose: PurposeId,
         at: Millis,
     ) {
+        let subject = &subjects[position];
         let key = Key::new(namespace, subject.token);
         let before = self.records.get(&key).at(purpose).copied();
         self.records.repeat(&key, purpose, at);
@@ -109,6 +137,17 @@ impl State {
         else {
             return;
         };
+        let alone = SubjectToken::new(subject.identifier_type.clone(), subject.token);
+        let repeat = if self.supports(Feature::GroupedRepeats) {
+            let subject = SubjectToken { role: subject.role, ..alone };
+            Repeat {
+                subject,
+                first: subjects[0].token,
+                position: position.try_into().unwrap_or(u32::MAX),
+            }
+        } else {
+            Repeat { subject: alone, first: subject.token, position: 0 }
+        };
         let repeats = &mut self.pending_repeats;
         let deferred = Arc::make_mut(&mut repeats.deferred);
         deferred.remove(&(before.repeated_at(), key, purpose));
@@ -117,7 +156,7 @@ impl State {
         } else {
             deferred
         };
-        table.insert((at, key, purpose), subject.identifier_type.clone());
+        table.insert((at, key, purpose), repeat);
     }
 
     /// Advances `last_opt_in` for an opt-in expressed at time `at`.
@@ -148,56 +187,102 @@ impl State {
     }
 }
 
-impl Apply<'_> {
-    /// Records repeated opt-outs in the journal once they can no longer be deferred. Emits one
-    /// event per combination of subject token and timestamp. Runs at the end of a command.
-    pub fn record_repeats(&mut self) -> Result<(), Rejection> {
-        let repeats = &mut self.state.pending_repeats;
+impl State {
+    /// Removes the repeated opt-outs that can no longer be deferred, given the earliest opt-in of
+    /// the current command. Returns those that are still stored, ordered by time and request.
+    fn take_due_repeats(
+        &mut self,
+        opted_in_at: Option<Millis>,
+    ) -> Vec<(Millis, Key, PurposeId, Repeat)> {
+        let is_grouped = self.supports(Feature::GroupedRepeats);
+        let repeats = &mut self.pending_repeats;
         let mut due = mem::take(&mut repeats.due);
-        if let Some(((newest, ..), _)) = repeats.deferred.last_key_value() {
-            let opt_ins = self.events.iter().filter_map(|(event, _)| event.opted_in_at());
-            let since = opt_ins.min().filter(|at| at <= newest);
-            if since.is_some() || repeats.deferred.len() > limits::DEFERRED_REPEATS {
-                let deferred = Arc::make_mut(&mut repeats.deferred);
-                let is_outranked = |at: Millis| since.is_some_and(|since| at >= since);
-                while deferred.last_key_value().is_some_and(|((at, ..), _)| is_outranked(*at)) {
-                    due.extend(deferred.pop_last());
-                }
-                while deferred.len() > limits::DEFERRED_REPEATS {
-                    due.extend(deferred.pop_first());
-                }
+        let is_outranked = |deferred: &RepeatTable| {
+            let newest = deferred.last_key_value().map(|((at, ..), _)| *at);
+            opted_in_at.is_some_and(|since| newest >= Some(since))
+        };
+        while is_outranked(&repeats.deferred) {
+            due.extend(Arc::make_mut(&mut repeats.deferred).pop_last());
+        }
+        while repeats.deferred.len() > limits::DEFERRED_REPEATS
+            && let deferred = Arc::make_mut(&mut repeats.deferred)
+            && let Some((oldest, repeat)) = deferred.pop_first()
+        {
+            if is_grouped {
+                let simultaneous =
+                    ..(Millis(oldest.0.0 + 1), Key::from_bytes([0; 20]), PurposeId(0));
+                due.extend(
+                    deferred.extract_if(simultaneous, |_, other| other.first == repeat.first),
+                );
             }
+            due.insert(oldest, repeat);
         }
         // Skip a repeated opt-out if its record has since been replaced. The change that replaced
         // the record is already in the journal.
-        let records = &self.state.records;
-        let due: Vec<_> = due
-            .into_iter()
-            .filter(|((at, key, purpose), _)| {
-                let record = records.get(key).repeatable(*purpose);
-                record.is_some_and(|record| record.repeated_at() == *at)
-            })
-            .collect();
-        for group in due.chunk_by(|(one, _), (other, _)| (one.0, one.1) == (other.0, other.1)) {
-            for group in group.chunks(limits::MAX_PURPOSES_PER_REQUEST) {
-                let ((at, key, _), kind) = &group[0];
-                let purposes: Vec<_> = group.iter().map(|((.., purpose), _)| *purpose).collect();
+        let due = due.into_iter().filter(|((at, key, purpose), _)| {
+            let record = self.records.get(key).repeatable(*purpose);
+            record.is_some_and(|record| record.repeated_at() == *at)
+        });
+        let mut due: Vec<_> =
+            due.map(|((at, key, purpose), one)| (at, key, purpose, one)).collect();
+        due.sort_by_key(|(at, key, _, one)| {
+            (*at, Key::new(key.namespace(), one.first), one.position)
+        });
+        due
+    }
+}
+
+impl Apply<'_> {
+    /// Records repeated opt-outs in the journal once they can no longer be deferred. Runs at the
+    /// end of a command.
+    ///
+    /// The tokens of one request share an event if they have the same purposes and decisions.
+    pub fn record_repeats(&mut self) -> Result<(), Rejection> {
+        let opt_ins = self.events.iter().filter_map(|(event, _)| event.opted_in_at());
+        let due = self.state.take_due_repeats(opt_ins.min());
+        let mut open: Option<(Token, Event)> = None;
+        for of_token in due.chunk_by(|one, other| (one.0, one.1) == (other.0, other.1)) {
+            for part in of_token.chunks(limits::MAX_PURPOSES_PER_REQUEST) {
+                let (at, key, _, Repeat { subject, first, .. }) = &part[0];
+                let purposes: Vec<_> = part.iter().map(|(_, _, purpose, _)| *purpose).collect();
                 let state = &*self.state;
-                self.record(Event {
-                    id: self.derived_id(),
+                let previous = state.last_revision_at(key.namespace(), &key.token());
+                let event = Event {
                     namespace: state.namespaces.name(key.namespace()).cloned(),
-                    tokens: vec![EventToken {
-                        subject: SubjectToken::new(kind.clone(), key.token()),
-                        previous: state.last_revision_at(key.namespace(), &key.token()),
-                    }],
+                    tokens: vec![EventToken { subject: subject.clone(), previous }],
                     purposes: state.names(&purposes),
                     signal: Signal::User,
                     principal: Principal::cluster(),
                     expressed_at: Some(*at),
                     ..self.event(EventKind::Repeated, Detail::None)
-                })?;
+                };
+                let alone = SubjectToken::new(subject.identifier_type.clone(), subject.token);
+                let event = state.with_decisions(event, &[alone]);
+                match &mut open {
+                    Some((request, shared))
+                        if request == first && is_same_repeat(shared, &event) =>
+                    {
+                        shared.tokens.extend(event.tokens);
+                    }
+                    _ => self.record_repeat(open.replace((*first, event)))?,
+                }
             }
+        }
+        self.record_repeat(open)
+    }
+
+    fn record_repeat(&mut self, complete: Option<(Token, Event)>) -> Result<(), Rejection> {
+        if let Some((_, mut event)) = complete {
+            (event.id, event.revision) = (self.derived_id(), self.state.revision + 1);
+            event.tokens[0].subject.role = TokenRole::Primary;
+            self.state.fold(&event)?;
+            self.events.push((event, None));
         }
         Ok(())
     }
+}
+
+fn is_same_repeat(one: &Event, other: &Event) -> bool {
+    (&one.namespace, one.expressed_at, &one.purposes, &one.decisions)
+        == (&other.namespace, other.expressed_at, &other.purposes, &other.decisions)
 }

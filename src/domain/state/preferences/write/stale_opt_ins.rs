@@ -162,9 +162,9 @@ impl State {
         if !self.supports(Feature::StaleOptInCheck) || !is_stated || change.namespace.is_probe() {
             return;
         }
-        for subject in subjects {
+        for position in 0..subjects.len() {
             for purpose in &change.denied {
-                self.repeat(change.namespace_id, subject, *purpose, stated_at);
+                self.repeat(change.namespace_id, (subjects, position), *purpose, stated_at);
             }
         }
     }

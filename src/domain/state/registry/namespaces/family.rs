@@ -1,6 +1,6 @@
 //! The purposes whose opt-outs apply in a whole family, and the scan that rewrites notices.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{NamespaceId, Namespaces, SettingsEffect};
 use crate::decision::Kind;
@@ -8,7 +8,7 @@ use crate::state::preferences::{Cause, Subject};
 use crate::state::{JournalScan, State, apply::Apply};
 use crate::{
     BackfillLinks, Derivation, Event, EventKind, FamilyPurposes, Feature, Namespace,
-    NamespaceSettings, Parent, Rejection, Reply, SubjectToken, registry::PurposeId,
+    NamespaceSettings, Parent, Rejection, Reply, SubjectToken, Token, registry::PurposeId,
 };
 
 impl Namespaces {
@@ -115,9 +115,27 @@ impl State {
         self.family_backfill
     }
 
+    /// Returns an event's tokens for the scan, with the work of visiting them. One visit covers an
+    /// identifier's whole family, so an event is skipped if all of its tokens are in `visited`.
+    pub fn tokens_to_spread(
+        &self,
+        event: &Event,
+        visited: &mut BTreeSet<(u16, Token)>,
+    ) -> Option<(Vec<SubjectToken>, usize)> {
+        let namespace = event.namespace.as_ref().filter(|_| self.spreads_in_family(event))?;
+        let id = self.namespaces.id(namespace).ok()?;
+        let tokens: Vec<_> = event.subjects().map(SubjectToken::without_parent).collect();
+        let root = self.namespaces.parent(id).unwrap_or(id);
+        let known = visited.len();
+        let shared = |one: &SubjectToken| self.shared_token(id, one).unwrap_or(one.token);
+        visited.extend(tokens.iter().map(|one| (root.0, shared(one))));
+        let work = self.work_for(namespace, &tokens, 1);
+        (visited.len() > known || !self.supports(Feature::LatestWish)).then_some((tokens, work))
+    }
+
     /// Returns whether the scan must visit an event's tokens. Below feature level 20, it looks only
     /// for the opt-outs in a child that apply in its family.
-    pub fn spreads_in_family(&self, event: &Event) -> bool {
+    pub(crate) fn spreads_in_family(&self, event: &Event) -> bool {
         let Some(Ok(id)) = event.namespace.as_ref().map(|name| self.namespaces.id(name)) else {
             return false;
         };

@@ -1,6 +1,6 @@
 //! Applies steps to the real state, with the commands that a node would propose.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::steps::{
     self, Action, Ago, BEGIN, Check, HOUR, IDS, Id, List, Outcome, SPACES, Space, Step, Type,
@@ -176,6 +176,7 @@ impl Cluster {
 
     /// Runs the background scan that follows a change of settings, as the leader does.
     fn scan(&mut self) {
+        let mut visited = BTreeSet::new();
         for _ in 0..MAX_BATCHES {
             let StateHarness { state, events, .. } = &self.harness;
             let scan = state.family_backfill();
@@ -186,11 +187,8 @@ impl Cluster {
             let to = spread_until.min(after + SCAN_BATCH);
             let mut persons = BTreeMap::<_, Vec<_>>::new();
             for event in events.iter().filter(|event| (after + 1..=to).contains(&event.revision)) {
-                if state.spreads_in_family(event)
-                    && let Some(namespace) = &event.namespace
-                {
-                    let tokens = event.subjects().map(SubjectToken::without_parent);
-                    persons.entry(namespace.clone()).or_default().push(tokens.collect());
+                if let Some((tokens, _)) = state.tokens_to_spread(event, &mut visited) {
+                    persons.entry(event.namespace.clone().unwrap()).or_default().push(tokens);
                 }
             }
             let persons = persons.into_iter().collect();

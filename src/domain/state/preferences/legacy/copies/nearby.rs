@@ -4,32 +4,9 @@ use smallvec::SmallVec;
 
 use crate::state::preferences::store::record::Record;
 use crate::state::{State, registry::NamespaceId};
-use crate::{Body, Command, Feature, SubjectToken, Token, limits};
-
-/// The number of links that a prefetch follows. An account and a phone number have four tokens.
-const PREFETCHED_LINKS: usize = 3;
+use crate::{Feature, SubjectToken, Token, limits};
 
 impl State {
-    /// Loads the people of a log entry into the CPU's cache. One write waits for each cache miss
-    /// in turn, but the misses of different people can overlap.
-    pub fn prefetch(&self, commands: &[Command]) {
-        let mut tokens = Vec::new();
-        for command in commands {
-            let named = match &command.body {
-                Body::SetPreference(set) => &set.tokens,
-                Body::LinkIdentifiers(link) => &link.tokens,
-                _ => continue,
-            };
-            tokens.extend(named.iter().map(|one| one.token));
-        }
-        for _ in 0..PREFETCHED_LINKS {
-            self.records.prefetch(&tokens);
-            let linked = tokens.iter().filter_map(|token| self.records.successors(*token).next());
-            tokens = linked.map(|key| key.token()).collect();
-        }
-        self.records.prefetch(&tokens);
-    }
-
     /// Returns the tokens and all that any partition links to them. Returns `None` if they could
     /// exceed the limit on a person's identifiers, or if a family can have further links.
     pub(crate) fn few_linked(

@@ -8,11 +8,10 @@ mod set;
 mod shard;
 mod snapshot;
 mod subject;
+mod tied;
 mod ties;
 
-use std::collections::BTreeMap;
-
-use std::sync::Arc;
+use std::{collections::BTreeMap, hint::black_box, sync::Arc};
 
 use self::shard::Shard;
 use super::link_row::Link;
@@ -32,10 +31,15 @@ pub use numbers::Number;
 pub use set::StatementSet;
 pub use snapshot::RecordPosition;
 pub use subject::SubjectRecords;
-pub use ties::{Consent, Tie, Tied};
+pub use tied::{Consent, Tie, Tied};
 
 /// The number of shards. Must be a power of two.
 const SHARDS: usize = 1_024;
+
+/// The distance to which a prefetch follows links: to a number, and on to its other spellings.
+const PREFETCHED_LINKS: usize = 3;
+/// The maximum number of tokens that a prefetch loads at each distance.
+const PREFETCHED_TOKENS: usize = 128;
 
 /// The preference records, identifier links and regions of all subjects.
 #[derive(Debug, Clone)]
@@ -132,21 +136,34 @@ impl Records {
 
     /// Loads the records of `tokens` into the CPU's cache.
     pub fn prefetch_records(&self, tokens: impl Iterator<Item = Token>) {
-        CompactMap::prefetch(
-            tokens.map(|token| (&self.token_shard(token).first, Key::new(NamespaceId(0), token))),
-        );
+        CompactMap::prefetch(tokens.map(|token| (&self.token_shard(token).first, token)));
     }
 
-    /// Loads the memory that writes to `tokens` will read into the CPU's cache.
-    pub fn prefetch(&self, tokens: &[Token]) {
-        let shards = || {
-            tokens.iter().map(|token| (self.token_shard(*token), Key::new(NamespaceId(0), *token)))
-        };
-        self.prefetch_records(tokens.iter().copied());
-        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.tied, key)));
-        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.links, key)));
-        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.link_imports, key)));
-        CompactMap::prefetch(shards().map(|(shard, key)| (&shard.numbers, key)));
+    /// Loads the memory that writes to `tokens` and to their linked tokens will read into the CPU's
+    /// cache. One write waits for each cache miss in turn, but those of different people overlap.
+    pub fn prefetch(&self, mut tokens: Vec<Token>) {
+        let mut known = Vec::new();
+        for _ in 0..PREFETCHED_LINKS {
+            tokens.truncate(PREFETCHED_TOKENS);
+            let shards = || tokens.iter().map(|token| (self.token_shard(*token), *token));
+            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.first, token)));
+            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.pairs, token)));
+            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.tied, token)));
+            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.links, token)));
+            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.numbers, token)));
+            let tied: Vec<_> =
+                shards().filter_map(|(shard, token)| shard.tied.of_token(token).next()).collect();
+            tied.iter().for_each(|(_, tied)| _ = black_box(tied.ties.first().map(|tie| tie.to)));
+            let ties = tied
+                .iter()
+                .flat_map(|(key, tied)| tied.ties.iter().take(4).map(|tie| tie.key(**key)));
+            known.append(&mut tokens);
+            tokens.extend(ties.map(|key| key.token()).filter(|token| !known.contains(token)));
+            tokens.dedup();
+            if tokens.is_empty() {
+                return;
+            }
+        }
     }
 
     fn token_shard(&self, token: Token) -> &Shard {
@@ -291,9 +308,11 @@ impl Records {
             }
             for (key, _) in before.tied.iter() {
                 self.update_tied(*key, |tied| {
-                    for consent in &mut tied.consents {
-                        consent.record = consent.record.redated(now, last_correct);
-                    }
+                    tied.edit_consents(|consents| {
+                        for consent in consents {
+                            consent.record = consent.record.redated(now, last_correct);
+                        }
+                    });
                 });
             }
             for (key, rows) in before.contributions.iter() {
@@ -310,8 +329,7 @@ impl Records {
 
     /// Returns the key of every subject that has a record or a tombstone.
     pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
-        let entries = self.shards.iter().flat_map(|shard| shard.subjects());
-        entries.map(|(key, _)| *key)
+        (0..).map_while(|shard| self.keys_in_shard(shard)).flatten()
     }
 
     /// Returns the sorted keys of a shard's subjects, or `None` after the last shard.
@@ -473,7 +491,7 @@ impl Records {
             let ties = shard
                 .tied
                 .iter()
-                .map(|(_, one)| size_of_val(&*one.ties) + size_of_val(&*one.consents));
+                .map(|(_, one)| size_of_val(&*one.ties) + size_of_val(one.consents()));
             shard.links.bytes()
                 + shard.numbers.bytes()
                 + shard.devices.bytes()

@@ -20,8 +20,12 @@ pub struct Number {
     pub calling_code: u16,
 }
 
-fn row(key: Key, number: Number) -> Vec<u8> {
-    [&key.to_bytes()[..], &number.token, &number.calling_code.to_be_bytes()].concat()
+fn row(key: Key, number: Number) -> [u8; ROW_BYTES] {
+    let mut row = [0; ROW_BYTES];
+    row[..20].copy_from_slice(&key.to_bytes());
+    row[20..36].copy_from_slice(&number.token);
+    row[36..].copy_from_slice(&number.calling_code.to_be_bytes());
+    row
 }
 
 impl Records {
@@ -53,8 +57,10 @@ impl Records {
     pub fn number_sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
         let numbers = self.shards.iter().flat_map(|shard| copied(&shard.numbers));
         let rows = numbers.map(|(key, number)| row(key, number));
-        batches(rows, Vec::len)
-            .map(|rows| UsageSection { numbers: rows.concat().into(), ..UsageSection::default() })
+        batches(rows, |_| ROW_BYTES).map(|rows| UsageSection {
+            numbers: rows.into_flattened().into(),
+            ..UsageSection::default()
+        })
     }
 
     /// Restores rows from a snapshot. Missing rows are detected later by the state hash.
@@ -66,7 +72,7 @@ impl Records {
             Some((Key::from_bytes(*key), Number { token, calling_code }))
         };
         let numbers: Option<Vec<_>> = rows.chunks(ROW_BYTES).map(parse).collect();
-        if !numbers.is_some_and(|numbers| self.insert_all(&numbers, |shard| &mut shard.numbers)) {
+        if !numbers.is_some_and(|numbers| self.insert_all(numbers, |shard| &mut shard.numbers)) {
             return Err(DecodeError::Damaged("a phone number row is truncated or repeated"));
         }
         if let Some(sum) = &mut self.sum {

@@ -51,9 +51,10 @@ impl Shard {
         }
     }
 
+    /// Returns the subjects in an order that differs between nodes.
     pub fn subjects(&self) -> impl Iterator<Item = (&Key, SubjectRecords<'_>)> {
-        let pairs = self.pairs.iter().map(|(key, pair)| (key, SubjectRecords::new(pair)));
-        self.first.iter().map(|(key, first)| (key, self.records(key, first))).chain(pairs)
+        let pairs = self.pairs.unordered().map(|(key, pair)| (key, SubjectRecords::new(pair)));
+        self.first.unordered().map(|(key, first)| (key, self.records(key, first))).chain(pairs)
     }
 
     pub fn records<'a>(&'a self, key: &Key, first: &'a FirstRecord) -> SubjectRecords<'a> {
@@ -119,8 +120,8 @@ impl Shard {
                 rests.push((key, rest));
             }
         }
-        self.first.extend(&firsts);
-        self.pairs.extend(&pairs);
-        self.more.extend(&rests);
+        self.first.insert_all(firsts.into_iter());
+        self.pairs.insert_all(pairs.into_iter());
+        self.more.insert_all(rests.into_iter());
     }
 }

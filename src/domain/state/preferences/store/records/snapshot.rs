@@ -80,12 +80,13 @@ impl Records {
     /// Inserts rows from a snapshot into one map of their shards. Returns `false` for a duplicate.
     pub(super) fn insert_all<V: Clone>(
         &mut self,
-        rows: &[(Key, V)],
+        rows: Vec<(Key, V)>,
         map: fn(&mut Shard) -> &mut CompactMap<V>,
     ) -> bool {
-        let runs: Vec<_> =
-            rows.chunk_by(|one, next| self.shard_of(&one.0) == self.shard_of(&next.0)).collect();
-        runs.into_iter().all(|run| map(self.shard_mut(&run[0].0)).insert_all(run))
+        let runs = rows.chunk_by(|one, next| self.shard_of(&one.0) == self.shard_of(&next.0));
+        let runs: Vec<_> = runs.map(|run| (run[0].0, run.len())).collect();
+        let mut rows = rows.into_iter();
+        runs.iter().all(|(key, len)| map(self.shard_mut(key)).insert_all(rows.by_ref().take(*len)))
     }
 
     /// Inserts links from a snapshot. Returns `false` for a duplicate.
@@ -94,7 +95,7 @@ impl Records {
             self.update_occupancy(key.namespace(), false, true);
             self.sum.iter_mut().for_each(|sum| sum.add(link.hash(key)));
         }
-        self.insert_all(links, |shard| &mut shard.links)
+        self.insert_all(links.to_vec(), |shard| &mut shard.links)
     }
 
     /// Appends sorted records. They must come after all existing records in the order of
