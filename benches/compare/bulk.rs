@@ -1,4 +1,4 @@
-//! The throughput of the commands that write the rows of a file. Each round starts new clusters.
+//! The throughput of large loads. Each round starts new clusters.
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 
-use super::{System as _, Workload, options::Options, refrain::Refrain};
+use super::{System as _, Workload, load::BATCH, options::Options, refrain::Refrain};
 
 /// Concurrency of the `SetOptIn` calls against which a load is measured.
 const CALLERS: usize = 64;
@@ -25,6 +25,28 @@ pub async fn consents(options: &Options, rows: u32) -> anyhow::Result<()> {
             let calls = calls.run(options.duration, &cluster).await?.rate;
             let (name, ratio) = (cluster.name(), rate / calls);
             println!("{name}: {rate:.0} rows/s, {ratio:.2} of {calls:.0} calls/s");
+        }
+    }
+    Ok(())
+}
+
+/// Sends batches of opt-outs for at least `items` people, and reports the rate of every five seconds.
+pub async fn sustained(options: &Options, items: u32) -> anyhow::Result<()> {
+    for _ in 0..options.rounds {
+        for cluster in Refrain::start_all(&options.binaries, Duration::ZERO).await? {
+            let load = cluster.load(Workload::BatchOptOut(BATCH), 4).context("no load")?;
+            let (mut rates, mut total, started) = (Vec::new(), 0.0, Instant::now());
+            while total < f64::from(items) {
+                let window = Instant::now();
+                let results = load.count_results(Duration::from_secs(5)).await?;
+                rates.push(results / window.elapsed().as_secs_f64());
+                total += results;
+            }
+            let rate = total / started.elapsed().as_secs_f64();
+            let (name, ratio) = (cluster.name(), rate / rates[0]);
+            println!(
+                "{name}: {rate:.0} items/s, {ratio:.2} of the first five seconds: {rates:.0?}"
+            );
         }
     }
     Ok(())

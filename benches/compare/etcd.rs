@@ -189,7 +189,7 @@ impl System for Etcd {
                         let _: RangeResponse =
                             connection.call(PUT, frame(&put(format!("new{number}")))).await?;
                     }
-                    Workload::BatchOptOut => {
+                    Workload::BatchOptOut(_) => {
                         let puts = (0..BATCH).map(|item| put(format!("new{number}-{item}")));
                         let puts = puts.map(|put| RequestOp { range: None, put: Some(put) });
                         let txn = frame(&Txn { success: puts.collect() });
@@ -216,7 +216,7 @@ impl System for Etcd {
             }
         };
         let results_per_call =
-            if matches!(workload, Workload::Batch | Workload::BatchOptOut) { BATCH } else { 1 };
+            if matches!(workload, Workload::Batch | Workload::BatchOptOut(_)) { BATCH } else { 1 };
         let supported = !matches!(workload, Workload::Stream | Workload::Sync);
         supported.then(|| Load::new(callers, results_per_call, call))
     }

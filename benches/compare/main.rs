@@ -16,6 +16,7 @@
 //! | `--scrub ROWS` | Reports the duration of `refrain scrub` for a list of that many rows. |
 //! | `--import ROWS` | Reports the rate of `refrain import`, for `one node` and `three nodes`. |
 //! | `--consents ROWS` | Compares `refrain migrate consents` with concurrent `SetOptIn` calls. |
+//! | `--sustained ITEMS` | Reports the rate of batches of opt-outs, at first and over that many items. |
 //! | `--regions` | Reports latencies with round trips of 2, 30 and 80 ms between the nodes. |
 //! | `--elections` | Counts the elections of idle clusters at those distances, for `--seconds`. |
 //!
@@ -63,7 +64,7 @@ use anyhow::Context as _;
 use test_support::echo_server;
 
 use self::{
-    load::Load,
+    load::{BATCH, Load},
     options::{Mode, Options},
     refrain::Refrain,
     table::{Row, Table},
@@ -92,7 +93,7 @@ fn free_ports(count: usize) -> io::Result<Vec<u16>> {
 }
 
 /// Workloads to run, each with its number of concurrent callers.
-const WORKLOADS: [(Workload, usize); 13] = [
+const WORKLOADS: [(Workload, usize); 14] = [
     (Workload::Check, 1),
     (Workload::Check, 64),
     (Workload::Check, 256),
@@ -104,7 +105,8 @@ const WORKLOADS: [(Workload, usize); 13] = [
     (Workload::OptOut, 1),
     (Workload::OptOut, 64),
     (Workload::OptOut, 256),
-    (Workload::BatchOptOut, 4),
+    (Workload::BatchOptOut(BATCH), 4),
+    (Workload::BatchOptOut(1_000), 4),
     (Workload::Sync, 1),
 ];
 
@@ -122,8 +124,9 @@ pub enum Workload {
     Stream,
     /// A single durable write. Each call opts out a new person.
     OptOut,
-    /// [`load::BATCH`] opt-outs of new people in one call.
-    BatchOptOut,
+    /// This many opt-outs of new people in one call. etcd always gets [`BATCH`] puts, because its
+    /// limit is 128.
+    BatchOptOut(usize),
     /// Like `OptOut`, with evidence. Only Refrain runs it.
     OptIn,
     /// A 200-byte file append followed by `fdatasync`, with no server involved.
@@ -140,7 +143,7 @@ impl Workload {
             Self::CheckBesideBatches => "check beside batches",
             Self::Stream => "streamed checks",
             Self::OptOut => "opt-out",
-            Self::BatchOptOut => "batch of 100 opt-outs",
+            Self::BatchOptOut(size) => &format!("batch of {size} opt-outs"),
             Self::OptIn => "opt-in",
             Self::Sync => "append and fdatasync",
         };
@@ -182,6 +185,7 @@ fn main() -> anyhow::Result<()> {
         Mode::Elections => runtime.block_on(regions::elections(&options)),
         Mode::Consents { rows } => runtime.block_on(bulk::consents(&options, rows)),
         Mode::Import { rows } => runtime.block_on(bulk::imports(&options, rows)),
+        Mode::Sustained { items } => runtime.block_on(bulk::sustained(&options, items)),
         Mode::Scrub { rows } => runtime.block_on(scrub::report(&options, rows)),
     }
 }

@@ -15,6 +15,7 @@ pub enum Mode {
     Scrub { rows: u64 },
     Import { rows: u32 },
     Consents { rows: u32 },
+    Sustained { items: u32 },
 }
 
 pub struct Options {
@@ -53,6 +54,7 @@ impl Options {
                     let rows = value()?.parse()?;
                     options.mode = Mode::Consents { rows };
                 }
+                "--sustained" => options.mode = Mode::Sustained { items: value()?.parse()? },
                 "--import" => {
                     let rows = value()?.parse()?;
                     options.mode = Mode::Import { rows };

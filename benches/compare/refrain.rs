@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::{StreamExt as _, stream};
-use refrain::proto::v1::{BatchWriteRequest, preference_service_client::PreferenceServiceClient};
+use refrain::proto::v1::{
+    BatchWriteItem, BatchWriteRequest, preference_service_client::PreferenceServiceClient,
+};
 use test_support::{
     Cluster, LaunchOptions, Node, binary, channel, check, get_page, opt_out_through,
 };
-use tonic::Code;
 
 use super::caller::NodePool;
 use super::load::Load;
@@ -22,7 +23,8 @@ pub struct Refrain {
     name: String,
     cluster: Cluster,
     nodes: NodePool,
-    has_batch_write: bool,
+    /// The largest number of items in a batch write.
+    max_batch_writes: usize,
 }
 
 impl Refrain {
@@ -88,10 +90,18 @@ impl Refrain {
         };
         let opted_out = stream::iter((0..PEOPLE).filter(|person| is_opted_out(*person)));
         opted_out.for_each_concurrent(64, opt_out).await;
-        let empty_batch = client.clone().batch_write(BatchWriteRequest::default()).await;
+        // The items are invalid, so they write nothing.
+        let mut max_batch_writes = 0;
+        for size in [100, 1_000] {
+            let items = vec![BatchWriteItem::default(); size];
+            let request = BatchWriteRequest { namespace: String::new(), items };
+            if client.clone().batch_write(request).await.is_ok() {
+                max_batch_writes = size;
+            }
+        }
         Ok(Self {
             name,
-            has_batch_write: !empty_batch.is_err_and(|error| error.code() == Code::Unimplemented),
+            max_batch_writes,
             nodes: NodePool::connect_lazy(cluster.nodes.iter().map(|node| &*node.client))?,
             cluster,
         })
@@ -149,7 +159,7 @@ impl System for Refrain {
 
     fn load(&self, workload: Workload, callers: usize) -> Option<Load> {
         let is_supported = workload != Workload::Sync
-            && (workload != Workload::BatchOptOut || self.has_batch_write);
+            && !matches!(workload, Workload::BatchOptOut(size) if size > self.max_batch_writes);
         is_supported.then(|| requests::load(&self.nodes, true, workload, callers))
     }
 

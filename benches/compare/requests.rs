@@ -104,12 +104,12 @@ pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: u
                     let response: SetOptOutResponse = connection.call(SET_OPT_OUT, request).await?;
                     ensure!(response.changed && !response.event_id.is_empty());
                 }
-                Workload::BatchOptOut => {
+                Workload::BatchOptOut(size) => {
                     let item = |item| opt_out_item(&format!("new{number}-{item}@example.com"));
-                    let items = (0..BATCH).map(item).collect();
+                    let items = (0..size).map(item).collect();
                     let request = frame(&BatchWriteRequest { namespace: String::new(), items });
                     let batch: BatchWriteResponse = connection.call(BATCH_WRITE, request).await?;
-                    ensure!(batch.results.len() == BATCH);
+                    ensure!(batch.results.len() == size);
                     for item in batch.results {
                         let is_new =
                             matches!(&item.result, Some(ItemResult::Change(one)) if one.changed);
@@ -150,7 +150,8 @@ pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: u
         }
     };
     let results = match workload {
-        Workload::Batch | Workload::BatchOptOut => BATCH,
+        Workload::Batch => BATCH,
+        Workload::BatchOptOut(size) => size,
         Workload::Stream => CHECKS_PER_STREAM,
         _ => 1,
     };
