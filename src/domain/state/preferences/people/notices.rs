@@ -12,7 +12,7 @@ use super::search::Depth;
 use super::web::{Edge, Notice, Starts, Web};
 use crate::decision::{Check, Choice, ChoiceKind, Denial, Id, Identifier, Origin, People, Role};
 use crate::registry::PurposeId;
-use crate::state::preferences::store::record::StatementKind;
+use crate::state::preferences::store::record::{Record, StatementKind};
 use crate::state::preferences::{Key, Statement};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{
@@ -78,6 +78,17 @@ impl State {
                 own.named.first().into_iter().for_each(|named| visit(&own, *named));
             }
         }
+    }
+
+    /// Returns whether a change concerns one token that has nothing but its own choices. A check of
+    /// it reads only those, so it needs no notice.
+    fn stands_alone(&self, starts: &Starts) -> bool {
+        let [(id, tokens)] = &starts[..] else { return false };
+        let [SubjectToken { token, .. }] = tokens[..] else { return false };
+        let is_choice = |record| matches!(record, Record::Statement(one) if !one.is_notice() && !one.is_signal());
+        !self.may_have_links(*id, tokens)
+            && self.records.numbers(token).next().is_none()
+            && self.records.of_token(token).all(|(_, stored)| stored.all().all(is_choice))
     }
 
     fn due_notices(&self, web: &Web, id: Id, cause: EventId) -> Due {
@@ -302,7 +313,9 @@ impl Source {
 impl Apply<'_> {
     /// Writes the notices that a change around `starts` requires, in their whole family.
     pub fn announce(&mut self, starts: &Starts, cause: Cause<'_>) -> Result<(), Rejection> {
-        let Some((home, _)) = starts.first() else { return Ok(()) };
+        let Some((home, _)) = starts.first().filter(|_| !self.state.stands_alone(starts)) else {
+            return Ok(());
+        };
         for id in self.state.family(*home) {
             let (state, mut all) = (&*self.state, Vec::new());
             state.for_each_affected(id, starts, |web, one| {

@@ -49,8 +49,17 @@ impl State {
 
     /// Returns a child's own tokens for a shared token.
     pub fn child_tokens(&self, child: NamespaceId, shared: Token) -> impl Iterator<Item = Token> {
+        self.child_tokens_from(child, self.pointer(child, shared, PointerKind::ChildToken))
+    }
+
+    /// Like [`Self::child_tokens`], given the first of them.
+    pub fn child_tokens_from(
+        &self,
+        child: NamespaceId,
+        first: Option<Token>,
+    ) -> impl Iterator<Item = Token> {
         let next = move |from: &Token| self.pointer(child, *from, PointerKind::ChildToken);
-        iter::successors(next(&shared), next).take(limits::MAX_CHILD_NAMESPACES)
+        iter::successors(first, next).take(limits::MAX_CHILD_NAMESPACES)
     }
 
     /// Returns the children's own tokens for a token of their parent, as far as they are known.

@@ -371,13 +371,18 @@ impl<'s> Search<'s> {
             return;
         }
         self.web.spellings[index].namespace = root;
-        let partitions = state.records.of_token(subject.token).map(|(partition, _)| partition);
-        let mut children: SmallVec<_, 4> = partitions
-            .filter(|id| state.namespaces.parent(*id) == Some(root) && self.locate(*id).is_some())
+        let mut children: SmallVec<_, 4> = (state.records.of_token(subject.token))
+            .filter(|(id, _)| {
+                state.namespaces.parent(*id) == Some(root) && self.locate(*id).is_some()
+            })
+            .filter_map(|(id, stored)| {
+                let first = stored.pointers().find(|one| one.kind == PointerKind::ChildToken)?;
+                Some((id, first.target(subject.token, root)?))
+            })
             .collect();
         children.sort_unstable();
-        for child in children {
-            let chain: SmallVec<_, 1> = state.child_tokens(child, subject.token).collect();
+        for (child, first) in children {
+            let chain: SmallVec<_, 1> = state.child_tokens_from(child, Some(first)).collect();
             // Anyone who can opt out can add a token to the chain, so it must give no consent.
             let is_doubtful = child == self.web.namespace && (is_sent || chain.len() > 1);
             let trust = if is_doubtful { trust.min(Trust::Alias) } else { trust };

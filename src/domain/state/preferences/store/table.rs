@@ -12,9 +12,11 @@ use crate::token::Token;
 const PAGE_BYTES: usize = 2_032;
 
 /// A map whose entries are stored densely, behind a hash table of their positions.
+///
+/// With `BY_TOKEN`, only the token is hashed, so that one probe finds its entries in all partitions.
+/// A lookup of one key then takes time in proportion to those entries.
 #[derive(Debug, Clone)]
-pub struct CompactMap<V> {
-    /// Only the token is hashed, so that one probe finds the token's entries in all partitions.
+pub struct CompactMap<V, const BY_TOKEN: bool = true> {
     index: HashTable<u32>,
     /// Randomly seeded to prevent hash flooding, since callers can supply arbitrary tokens.
     hasher: DefaultHashBuilder,
@@ -29,7 +31,7 @@ struct Entries<V> {
     tail: Vec<(Key, V)>,
 }
 
-impl<V> Default for CompactMap<V> {
+impl<V, const BY_TOKEN: bool> Default for CompactMap<V, BY_TOKEN> {
     fn default() -> Self {
         Self {
             index: HashTable::new(),
@@ -40,34 +42,11 @@ impl<V> Default for CompactMap<V> {
 }
 
 impl<V: Clone> CompactMap<V> {
-    pub fn len(&self) -> usize {
-        self.index.len()
-    }
-
-    fn hash(&self, token: Token) -> u64 {
-        self.hasher.hash_one(u128::from_ne_bytes(token.bytes))
-    }
-
-    fn position(&self, key: &Key) -> Option<u32> {
-        if self.index.is_empty() {
-            return None;
-        }
-        self.index.find(self.hash(key.token()), |at| self.entries.get(*at).0 == *key).copied()
-    }
-
-    pub fn get(&self, key: &Key) -> Option<&V> {
-        Some(&self.entries.get(self.position(key)?).1)
-    }
-
-    pub fn get_mut(&mut self, key: &Key) -> Option<&mut V> {
-        Some(&mut self.entries.get_mut(self.position(key)?).1)
-    }
-
     /// Returns a token's entries in all partitions, in arbitrary order. The cost depends only on
     /// the number of those entries.
     #[inline]
     pub fn of_token(&self, token: Token) -> impl Iterator<Item = (&Key, &V)> {
-        let entries = self.index.iter_hash(self.hash(token)).map(|at| self.entries.get(*at));
+        let entries = self.index.iter_hash(self.hash_token(token)).map(|at| self.entries.get(*at));
         entries.filter(move |(key, _)| key.token() == token).map(|(key, value)| (key, value))
     }
 
@@ -78,7 +57,7 @@ impl<V: Clone> CompactMap<V> {
         V: 'a,
     {
         let lookups = lookups.filter(|(map, _)| !map.index.is_empty());
-        let lookups: Vec<_> = lookups.map(|(map, token)| (map, map.hash(token))).collect();
+        let lookups: Vec<_> = lookups.map(|(map, token)| (map, map.hash_token(token))).collect();
         for (map, hash) in &lookups {
             black_box(map.index.iter_hash(*hash));
         }
@@ -88,6 +67,35 @@ impl<V: Clone> CompactMap<V> {
             black_box(map.entries.get(at).0.leading_bits());
         }
     }
+}
+
+impl<V: Clone, const BY_TOKEN: bool> CompactMap<V, BY_TOKEN> {
+    pub fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    fn hash_token(&self, token: Token) -> u64 {
+        self.hasher.hash_one(u128::from_ne_bytes(token.bytes))
+    }
+
+    fn hash(&self, key: &Key) -> u64 {
+        if BY_TOKEN { self.hash_token(key.token()) } else { self.hasher.hash_one(key) }
+    }
+
+    fn position(&self, key: &Key) -> Option<u32> {
+        if self.index.is_empty() {
+            return None;
+        }
+        self.index.find(self.hash(key), |at| self.entries.get(*at).0 == *key).copied()
+    }
+
+    pub fn get(&self, key: &Key) -> Option<&V> {
+        Some(&self.entries.get(self.position(key)?).1)
+    }
+
+    pub fn get_mut(&mut self, key: &Key) -> Option<&mut V> {
+        Some(&mut self.entries.get_mut(self.position(key)?).1)
+    }
 
     /// Inserts a value and returns the previous value for the key.
     pub fn insert(&mut self, key: Key, value: V) -> Option<V> {
@@ -96,14 +104,14 @@ impl<V: Clone> CompactMap<V> {
         }
         self.reserve(1);
         self.entries.push((key, value));
-        self.add_to_index(key.token());
+        self.add_to_index(&key);
         None
     }
 
     /// Indexes the next entry. There must be room, so that no other entry is hashed again.
-    fn add_to_index(&mut self, token: Token) {
+    fn add_to_index(&mut self, key: &Key) {
         let at = u32::try_from(self.index.len()).unwrap_or(u32::MAX);
-        self.index.insert_unique(self.hash(token), at, |_| unreachable!("room was reserved"));
+        self.index.insert_unique(self.hash(key), at, |_| unreachable!("room was reserved"));
     }
 
     /// Makes room in the index. Rebuilding it reads the entries in order, which a rehash would not.
@@ -113,7 +121,7 @@ impl<V: Clone> CompactMap<V> {
             // The margin keeps alternating removals and insertions from rebuilding it every time.
             let mut index = HashTable::with_capacity(needed + self.len() / 8);
             for (at, (key, _)) in (0..).zip(self.entries.iter()) {
-                index.insert_unique(self.hash(key.token()), at, |_| unreachable!("there is room"));
+                index.insert_unique(self.hash(key), at, |_| unreachable!("there is room"));
             }
             self.index = index;
         }
@@ -121,14 +129,14 @@ impl<V: Clone> CompactMap<V> {
 
     pub fn remove(&mut self, key: &Key) -> Option<V> {
         let at = self.position(key)?;
-        self.index.find_entry(self.hash(key.token()), |other| *other == at).ok()?.remove();
+        self.index.find_entry(self.hash(key), |other| *other == at).ok()?.remove();
         let last = self.entries.pop()?;
         if last.0 == *key {
             return Some(last.1);
         }
         // The last entry takes the place of the removed one.
         let len = self.len();
-        *self.index.find_mut(self.hash(last.0.token()), |other| *other as usize == len)? = at;
+        *self.index.find_mut(self.hash(&last.0), |other| *other as usize == len)? = at;
         Some(std::mem::replace(self.entries.get_mut(at), last).1)
     }
 
@@ -219,7 +227,7 @@ mod tests {
             changes in prop::collection::vec((0u32..150, 0..3u16, 0..20u8), 0..1_500),
             spread in 0..2u8,
         ) {
-            let (mut table, mut map) = (CompactMap::default(), BTreeMap::new());
+            let (mut table, mut map) = (<CompactMap<_>>::default(), BTreeMap::new());
             let mut clones = (table.clone(), map.clone());
             for (value, (n, partition, action)) in changes.into_iter().enumerate() {
                 // Large values make the entries span many pages.
@@ -247,18 +255,18 @@ mod tests {
     #[test]
     fn insert_all_detects_duplicates() {
         let entries = |all: &'static [u32]| all.iter().map(|n| (spread_key(*n, 1), *n));
-        let mut table = CompactMap::default();
+        let mut table = <CompactMap<_>>::default();
         for batch in [&[2, 4][..], &[5, 7], &[6, 1], &[8]] {
             assert!(table.insert_all(entries(batch)));
         }
         assert!(table.iter().map(|(_, n)| *n).eq([1, 2, 4, 5, 6, 7, 8]));
         assert!(!table.insert_all(entries(&[8])));
-        assert!(!CompactMap::default().insert_all(entries(&[3, 3])));
+        assert!(!<CompactMap<_>>::default().insert_all(entries(&[3, 3])));
     }
 
     #[test]
     fn clone_shares_the_pages_that_have_not_changed() {
-        let mut table = CompactMap::default();
+        let mut table = <CompactMap<_>>::default();
         table.insert_all((0..10_000).map(|n| (spread_key(n, 0), n)));
         let snapshot = table.clone();
         table.insert_all((10_000..20_000).map(|n| (spread_key(n, 0), n)));
@@ -269,7 +277,7 @@ mod tests {
 
     #[test]
     fn memory_overhead_is_bounded_at_every_size() {
-        let mut table = CompactMap::default();
+        let mut table = <CompactMap<_>>::default();
         for n in 0..20_000 {
             table.insert(spread_key(n, 0), [0u8; 38]);
             assert!(table.bytes() < table.len() * (58 + 13) + PAGE_BYTES + 64, "{n}");
@@ -278,7 +286,7 @@ mod tests {
 
     #[test]
     fn churn_does_not_grow_the_index() {
-        let mut table = CompactMap::default();
+        let mut table = <CompactMap<_>>::default();
         for n in 0..50_000 {
             table.insert(spread_key(n, 0), n);
             table.remove(&spread_key(n.wrapping_sub(1_000), 0));

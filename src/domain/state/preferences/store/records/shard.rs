@@ -16,7 +16,7 @@ pub struct Shard {
     /// not in `first`.
     pub pairs: CompactMap<[Packed; 2]>,
     /// The second and later records of the subjects that have more.
-    pub more: CompactMap<Vec<Packed>>,
+    pub more: CompactMap<Vec<Packed>, false>,
     /// Maps each linked identifier to the next identifier in the person's ring.
     pub links: CompactMap<Link>,
     /// The imports that created each link in an imported list. Excluded from the state hash.
