@@ -91,6 +91,7 @@ full_upgrade() {
         step "upgrade from $commit" ignored processes \
             upgrade::rolling_upgrade_and_downgrade_lose_no_writes \
             upgrade::transfer::transfers_between_versions_fail_no_call \
+            upgrade::writes::previous_release_applies_every_kind_of_write \
             restarts::client_survives_rolling_upgrade_and_downgrade
     done
 }

@@ -8,15 +8,16 @@ use refrain::{
         SetPreferencesRequest, batch_write_result::Result as ItemResult,
     },
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use test_support::{
     TEST_TIMEOUT,
-    builders::{email, evidence, request_id, value, with_token},
+    builders::{email, evidence, request_id, value, with_deadline, with_token},
     http::{JSON, send},
 };
 use tonic::Code;
 
 use super::{
+    cli::{command_for, run},
     principals::{entry, grant, with_principals},
     rest::lookups::email as in_json,
     support::{Node, assert_rejected},
@@ -89,6 +90,85 @@ async fn items_are_independent_and_applied_once() {
     assert_eq!(node.check("eve@example.com", "sale").await.reason(), Reason::OptedOut);
 }
 
+/// Returns the events about people, without the fields that depend on the time or the node's keys.
+async fn comparable_events(node: &Node) -> Vec<Value> {
+    let (status, lines, errors) =
+        run(&mut command_for(node, "audit export --of-namespace default")).await;
+    assert_eq!(status, 0, "{errors}");
+    let mut events =
+        lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect();
+    mask(&mut events);
+    serde_json::from_value(events).unwrap()
+}
+
+fn mask(value: &mut Value) {
+    match value {
+        Value::Array(all) => all.iter_mut().for_each(mask),
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                if ["id", "_at", "_until", "_sha256", "follows"]
+                    .iter()
+                    .any(|end| name.ends_with(end))
+                {
+                    *field = json!(*field != "");
+                }
+                mask(field);
+            }
+        }
+        _ => {}
+    }
+}
+
+#[tokio::test]
+async fn batch_writes_the_same_events_as_its_single_writes() {
+    let address = |n: usize| format!("p{n}@example.com");
+    let with = |mut item: BatchWriteItem, edit: fn(&mut SetPreferencesRequest)| {
+        edit(item.change.as_mut().unwrap());
+        item
+    };
+    let links = (0..4).map(|n| link(vec![email(&address(n)), value("account", &format!("7{n}"))]));
+    let mut located = link(vec![email(&address(4))]);
+    located.link.as_mut().unwrap().region = "DE".to_owned();
+    // Each batch is in the order in which a node writes it.
+    let batches = [
+        links.chain([located]).collect(),
+        vec![
+            change(&address(0), &[], &["marketing.email"]),
+            change(&address(1), &["sale"], &["analytics"]),
+            with(change(&address(4), &[], &["marketing"]), |one| one.valid_for_days = 30),
+            change(&address(2), &["*"], &[]),
+            with(change(&address(3), &["marketing"], &[]), |one| one.region = "US-CA".to_owned()),
+            with(change(&address(5), &["sale"], &[]), |one| one.service = "shop".to_owned()),
+        ],
+        vec![
+            change(&address(2), &[], &["sale"]),
+            change(&address(0), &["marketing"], &[]),
+            change(&address(5), &["sale"], &[]),
+            link(vec![email(&address(3)), email(&address(6))]),
+        ],
+    ];
+    let (batched, single) = (Node::start().await, Node::start().await);
+    for items in batches {
+        let results = write(&batched, batch(items.clone())).await;
+        assert!(results.iter().all(|result| !result.contains(' ')), "{results:?}");
+        for BatchWriteItem { request_id, change, link } in items {
+            let mut client = single.preferences();
+            if let Some(change) = change {
+                client
+                    .set_preferences(SetPreferencesRequest { request_id, ..change })
+                    .await
+                    .unwrap();
+            } else {
+                let link = LinkIdentifiersRequest { request_id, ..link.unwrap() };
+                client.link_identifiers(link).await.unwrap();
+            }
+        }
+    }
+    let events = comparable_events(&batched).await;
+    assert!(events.len() >= 14, "{events:?}");
+    assert_eq!(events, comparable_events(&single).await);
+}
+
 #[tokio::test]
 async fn each_item_needs_its_own_permission() {
     let grants = vec![grant(&[Permission::OptOut], None, Some(&["sale"]))];
@@ -127,12 +207,12 @@ async fn each_item_counts_as_a_call() {
 async fn batch_size_is_bounded() {
     let node = Node::start().await;
     let items = |count| (0..count).map(|n| change(&format!("p{n}@example.com"), &["sale"], &[]));
-    for count in [0, 101] {
+    for count in [0, 1_001] {
         let response = node.preferences().batch_write(batch(items(count).collect())).await;
         assert_rejected(response, Code::InvalidArgument, "BATCH_SIZE_INVALID");
     }
-    let results = write(&node, batch(items(100).collect())).await;
-    assert_eq!(node.check("p99@example.com", "sale").await.event_id, results[99]);
+    let results = write(&node, with_deadline(batch(items(1_000).collect()), TEST_TIMEOUT)).await;
+    assert_eq!(node.check("p999@example.com", "sale").await.event_id, results[999]);
 }
 
 #[tokio::test]

@@ -224,13 +224,33 @@ async fn link_summary_counts_omitted_identifiers_and_joined_accounts() {
     ];
     std::fs::write(&path, rows.join("\n")).unwrap();
     let line = format!("identifiers link --column account=id --file {}", path.display());
-    let summary = family.json("root", &line).await;
+    let summary: Value =
+        serde_json::from_str(&family.run("root", &format!("{line} -o json")).await.1).unwrap();
     let counts = ["linked", "joined_accounts", "left_out", "problems"].map(|name| &summary[name]);
     assert_eq!(counts, [2, 1, 3, 0], "{summary}");
     let lines: Vec<_> =
         summary["notes"].as_array().unwrap().iter().map(|note| &note["line"]).collect();
     assert_eq!(lines, [3, 4, 5, 6], "{summary}");
-    assert!(family.cli(&line).await.contains("0 with problems; 3 identifiers left out"));
+    let (_, stdout, _) = family.run("root", &line).await;
+    assert!(stdout.contains("0 with problems; 3 identifiers left out"), "{stdout}");
+}
+
+#[tokio::test]
+async fn link_fails_if_more_than_a_tenth_of_the_identifiers_is_left_out() {
+    let family = Family::start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("customers.csv");
+    let line = format!("identifiers link --column account=id --file {}", path.display());
+    for (guests, expected) in [(0, 0), (2, 0), (3, 65)] {
+        let rows = (0..10).map(|n| {
+            let id = if n < guests { "guest".to_owned() } else { format!("20{n}") };
+            format!("\n{id},customer12{n}@example.com")
+        });
+        std::fs::write(&path, format!("id,email{}", rows.collect::<String>())).unwrap();
+        let (status, stdout, stderr) = family.run("root", &line).await;
+        assert!(stdout.contains(&format!("linked {} rows", 10 - guests)), "{stdout}");
+        assert_eq!((status, stderr.contains("a tenth")), (expected, expected != 0), "{stderr}");
+    }
 }
 
 #[tokio::test]

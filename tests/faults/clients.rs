@@ -125,7 +125,8 @@ impl Client {
     async fn random_call(&mut self) {
         let (node, deadline) = (self.node(), self.deadline());
         match self.random.random_range(0..100) {
-            0..40 => {
+            0..8 => self.batch_write(node, deadline).await,
+            8..40 => {
                 let request = self.new_request();
                 self.sent.push(request.clone());
                 self.write_with_retries(&request).await;
@@ -195,6 +196,36 @@ impl Client {
             rpc.await.map(|outcome| vec![outcome])
         });
         outcomes.await[0].revision().is_some()
+    }
+
+    /// Changes consecutive subjects in one call, and then retries the items that failed.
+    async fn batch_write(&mut self, node: Node, deadline: Duration) {
+        let generation = self.record.lock().generation;
+        let first = self.random.random_range(0..SUBJECTS);
+        let items: Vec<_> = (first..first + 3)
+            .map(|n| WriteRequest {
+                subject: subject(generation, n % SUBJECTS),
+                ..self.new_request()
+            })
+            .collect();
+        let Some(channel) = self.channel(node).await else {
+            return;
+        };
+        self.sent.extend(items.clone());
+        let writes: Vec<calls::Write> = items
+            .iter()
+            .cloned()
+            .map(|one| (one.id, one.change, one.subject, one.purposes))
+            .collect();
+        let operations =
+            items.iter().map(|one| requests::set(&one.id, one.change, &one.subject, &one.purposes));
+        let rpc = calls::batch_write(channel, deadline, &writes);
+        let outcomes = self.record_call(node, deadline, operations.collect(), rpc).await;
+        for (item, outcome) in items.iter().zip(outcomes) {
+            if outcome.revision().is_none() {
+                self.write_with_retries(item).await;
+            }
+        }
     }
 
     async fn check(&mut self, node: Node, deadline: Duration) {

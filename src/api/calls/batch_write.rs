@@ -214,3 +214,21 @@ fn parse_item(
     }
     (Phase::Others, row)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_principal_has_its_own_slots_while_it_uses_them() {
+        let all = BatchSlots::default();
+        let [loader, shop] = ["loader", "shop"].map(|name| Principal::parse(name).unwrap());
+        let count = u32::try_from(limits::MAX_CONCURRENT_BATCH_WRITES).unwrap();
+        let load = all.of(&loader).try_acquire_many_owned(count).unwrap();
+        assert!(all.of(&loader).try_acquire().is_err());
+        assert!(all.of(&shop).try_acquire().is_ok());
+        drop(load);
+        all.of(&shop);
+        assert!(!all.0.lock().unwrap().contains_key(&loader));
+    }
+}

@@ -7,6 +7,7 @@
 mod clients;
 mod speed;
 mod transfer;
+mod writes;
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;

@@ -317,12 +317,13 @@ proptest! {
     fn import_rows_match_the_generated_message(row in rows()) {
         let expected = match &row {
             ImportRow::OptOut { tokens, purposes, expressed_at, children, is_bounce } => persisted::Row {
- is_bounce: *is_bounce,
+                is_bounce: *is_bounce,
                 tokens: tokens.store(),
                 purposes: purposes.store(),
                 refused: false,
                 expressed_at_ms: expressed_at.store(),
                 children: children.store(),
+                ..Default::default()
             },
             ImportRow::Refused => persisted::Row { refused: true, ..Default::default() },
         };

@@ -32,7 +32,13 @@ impl Gate {
         family.0.log = Some(Vec::new());
         step(family);
         self.index += 1;
-        self.change_log.record(state.apply_at(self.index, &family.0.log.take().unwrap()).1);
+        // A node applies an entry in slices.
+        let log = family.0.log.take().unwrap();
+        let slices = log.chunks(1).filter_map(|slice| state.apply_at(self.index, slice).1);
+        self.change_log.record(slices.reduce(|mut delta, next| {
+            delta.extend(next);
+            delta
+        }));
         let position = self.replica.position().unwrap();
         let changes = self.change_log.changes_since(&state, &self.subscription, position);
         self.replica.apply(changes.unwrap()).unwrap();
