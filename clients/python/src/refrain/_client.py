@@ -93,7 +93,7 @@ class Client(BaseClient):
             return future.result()
 
     def batch_write(self, items: Iterable[BatchWriteItem]) -> list[Written | Error]:
-        """Records up to 100 independent changes and links. Raises `Error` if the whole call fails.
+        """Records up to 1,000 independent changes and links. Raises `Error` if the call fails.
 
         Returns each item's response or `Error`, in order. An item fails with BATCH_DUPLICATE if an earlier one has one
         of its identifiers; send it in a later batch. Each item without a `request_id` gets one, so that you can safely
