@@ -27,7 +27,7 @@ pub fn salvage_replaced(files: &Arc<dyn Files>) -> io::Result<Salvaged> {
         let intact = entries.and_then(|entries| commands(entries).ok());
         let commands = intact.unwrap_or_else(|| {
             salvaged.damaged_files.push(path);
-            scan(&bytes).collect()
+            scan(&bytes)
         });
         for mut command in commands {
             if let Body::AppendRows(append) = &mut command.body {
@@ -51,9 +51,37 @@ pub fn salvage_replaced(files: &Arc<dyn Files>) -> io::Result<Salvaged> {
 /// Entries have no individual checksums, so a command that decodes successfully may still be
 /// corrupt. This is safe because only opt-outs are replayed, and a corrupt opt-out cannot allow
 /// more processing.
-fn scan(bytes: &[u8]) -> impl Iterator<Item = Command> {
-    (0..bytes.len()).filter_map(|offset| {
-        let (encoded, _) = postcard::take_from_bytes::<&[u8]>(&bytes[offset..]).ok()?;
-        Command::decode(encoded).ok()
-    })
+fn scan(bytes: &[u8]) -> Vec<Command> {
+    let mut commands = Vec::new();
+    for offset in 0..bytes.len() {
+        if let Ok((encoded, _)) = postcard::take_from_bytes::<&[u8]>(&bytes[offset..]) {
+            // Most offsets are not the start of a command.
+            let _ = Command::decode_into(encoded, &mut commands);
+        }
+    }
+    commands
+}
+
+#[cfg(test)]
+mod tests {
+    use refrain_domain::fixtures::{StateHarness, principal, subject};
+    use refrain_domain::{Change, EventId, Millis};
+
+    use super::*;
+
+    #[test]
+    fn scan_finds_the_intact_rows_of_a_shared_command() {
+        let mut harness = StateHarness::new();
+        let opt_out = |n| Body::SetPreference(harness.preference(Change::OptOut, &[n], &["sale"]));
+        let bodies = [101, 102, 103].map(opt_out);
+        let entry = harness.state.encode_writes(&principal(), bodies.to_vec(), None).remove(0);
+        let at = Millis(harness.now);
+        let command = entry.commands(at, || EventId::new(at, [1; 10])).next().unwrap();
+        let mut file = Vec::new();
+        postcard::to_extend(&command[..], &mut file).unwrap();
+        let token = file.windows(16).position(|bytes| bytes == subject(102).token.bytes).unwrap();
+        file[token - 4..token].fill(0xff);
+        let found: Vec<_> = scan(&file).into_iter().map(|command| command.body).collect();
+        assert_eq!(found, [bodies[0].clone(), bodies[2].clone()]);
+    }
 }

@@ -3,7 +3,7 @@
 //! Packing changes no rule: each command, and each independent row of a command, is applied as if
 //! it had its own entry. A single command or reply is not wrapped.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use prost::Message as _;
 use refrain_proto::persisted;
 
@@ -33,20 +33,12 @@ pub fn unpack(bytes: Bytes) -> Result<Vec<Bytes>, DecodeError> {
 /// Decodes the rows of a body, if they are independent writes. There is then at least one.
 pub(super) fn decode_writes(
     body: Option<&persisted::Body>,
-) -> Result<Option<Vec<Body>>, DecodeError> {
-    let Some(persisted::body::Kind::ImportChunk(shared)) = body.and_then(|body| body.kind.as_ref())
-    else {
-        return Ok(None);
-    };
-    if !shared.import_id.is_empty() || shared.rows.is_empty() {
-        return Ok(None);
-    }
-    let namespace = Namespace::load(&shared.namespace)?;
-    let mut writes = Vec::with_capacity(shared.rows.len());
-    for row in &shared.rows {
-        writes.push(decode_write(namespace.clone(), row).ok_or(DecodeError::Damaged("Row"))?);
-    }
-    Ok(Some(writes))
+) -> Option<impl ExactSizeIterator<Item = Result<Body, DecodeError>>> {
+    let persisted::body::Kind::ImportChunk(shared) = body?.kind.as_ref()? else { return None };
+    let namespace = Namespace::load(&shared.namespace).ok()?;
+    let decode =
+        move |row: &Bytes| decode_write(namespace.clone(), row).ok_or(DecodeError::Damaged("Row"));
+    (shared.import_id.is_empty() && !shared.rows.is_empty()).then(|| shared.rows.iter().map(decode))
 }
 
 impl Command {
@@ -55,24 +47,37 @@ impl Command {
     pub fn decode_entry(entry: Bytes) -> Result<Vec<Self>, DecodeError> {
         let mut commands = Vec::new();
         for item in unpack(entry)? {
-            let stored = persisted::Command::decode(item)?;
-            let Some(writes) = decode_writes(stored.body.as_ref())? else {
-                commands.push(Self::load(&stored)?);
-                continue;
-            };
-            let received_at = Millis::load(&stored.received_at_ms)?;
-            let event_id = EventId::load(&stored.event_id)?;
-            let principal = Principal::load(&stored.principal)?;
-            commands.reserve(writes.len());
-            commands.extend((0..).zip(writes).map(|(row, body)| Self {
-                received_at,
-                event_id: event_id.derive(row),
-                principal: principal.clone(),
-                body,
-                settings_digest: stored.settings_digest,
-            }));
+            Self::decode_into(item, &mut commands)?;
         }
         Ok(commands)
+    }
+
+    /// Appends a stored command, or one for each of its independent rows. If a row is damaged, the
+    /// others are still appended.
+    pub fn decode_into(item: impl Buf, commands: &mut Vec<Self>) -> Result<(), DecodeError> {
+        let stored = persisted::Command::decode(item)?;
+        let Some(writes) = decode_writes(stored.body.as_ref()) else {
+            commands.push(Self::load(&stored)?);
+            return Ok(());
+        };
+        let received_at = Millis::load(&stored.received_at_ms)?;
+        let event_id = EventId::load(&stored.event_id)?;
+        let principal = Principal::load(&stored.principal)?;
+        commands.reserve(writes.len());
+        let mut result = Ok(());
+        for (row, write) in (0..).zip(writes) {
+            match write {
+                Ok(body) => commands.push(Self {
+                    received_at,
+                    event_id: event_id.derive(row),
+                    principal: principal.clone(),
+                    body,
+                    settings_digest: stored.settings_digest,
+                }),
+                Err(error) => result = Err(error),
+            }
+        }
+        result
     }
 
     pub fn encode_entry(commands: &[Self]) -> Bytes {

@@ -139,9 +139,9 @@ impl EncodedProposal {
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let message = persisted::Proposal::decode(bytes)?;
         Principal::load(&message.principal)?;
-        let Some(mut writes) = decode_writes(message.body.as_ref())? else {
-            let body = Body::load(&message.body)?;
-            return Ok(Self::of_message(message, body, 1));
+        let mut writes: Vec<Body> = match decode_writes(message.body.as_ref()) {
+            Some(writes) => writes.collect::<Result<_, _>>()?,
+            None => vec![Body::load(&message.body)?],
         };
         let count = writes.len();
         Ok(Self::of_message(message, writes.swap_remove(0), count))
