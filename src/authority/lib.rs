@@ -28,7 +28,7 @@ use refrain_telemetry::traces;
 use tokio::{sync::watch, time::Instant};
 use tracing::Instrument as _;
 
-pub use self::{administration::Administration, keys::StampKeys};
+pub use self::{administration::Administration, keys::StampKeys, writes::own_deadline};
 pub use refrain_consensus::{
     AckLevel, AddStage, AdminError, ConnectorError, Health, Member, NodeStats, ReplacedOptOut,
     Role, Signer, Unavailable, WriteError,

@@ -16,6 +16,16 @@ const PENDING_ENTRIES: usize = 2;
 
 type Outcome = Result<CommandOutcome, AccessError>;
 
+/// Returns the deadline of a wait for one of `count` independent writes. It leaves half of the time
+/// to the others.
+pub fn own_deadline(deadline: Instant, count: usize) -> Instant {
+    if count > 1 {
+        deadline - deadline.saturating_duration_since(Instant::now()) / 2
+    } else {
+        deadline
+    }
+}
+
 impl Authority {
     /// Authorizes and commits a write. On success, the write is durable on a majority of the
     /// voters, and every gate has either applied it or lost its lease.
@@ -52,8 +62,9 @@ impl Authority {
         deadline: Instant,
     ) -> Vec<Outcome> {
         let (mut errors, mut caught_up) = (Vec::new(), None);
+        let admit_by = own_deadline(deadline, rows.len());
         for (index, row) in rows.iter().enumerate() {
-            if let Err(error) = self.admit(caller, row, &mut caught_up, deadline).await {
+            if let Err(error) = self.admit(caller, row, &mut caught_up, admit_by).await {
                 errors.push((index, error));
             }
         }

@@ -8,7 +8,7 @@ use std::{
 
 use prost::Message as _;
 use refrain_auth::Permission;
-use refrain_authority::Unavailable;
+use refrain_authority::{Unavailable, own_deadline};
 use refrain_base::{Pacer, ignore_poison};
 use refrain_domain::{IdentifierType, Namespace, Principal, Token};
 use refrain_proto::v1::{
@@ -109,12 +109,11 @@ impl Api {
     ) -> Result<BatchWriteResponse, Failure> {
         let deadline = call.deadline.step();
         let converter = self.write_converter(namespace, deadline).await?;
-        let halfway = || Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
-        let (mut ready_at, max_ready_at) = (Instant::now(), halfway());
+        let count = items.len();
+        let (mut ready_at, max_ready_at) = (Instant::now(), own_deadline(deadline, count));
         let mut phases = Vec::with_capacity(items.len());
         let mut rows: BTreeMap<Phase, Vec<Row>> = BTreeMap::new();
         let (mut named, mut pacer) = (HashSet::with_capacity(items.len()), Pacer::start());
-        let count = items.len();
         for item in items {
             let (phase, mut row) = parse_item(item, &converter, &mut named);
             // The call itself has paid for the first item.
@@ -134,11 +133,14 @@ impl Api {
         if ready_at > Instant::now() {
             sleep_until(ready_at).await;
         }
-        let has_one_phase = rows.len() == 1;
+        let phase_count = rows.len();
         for (phase, rows) in &mut rows {
             // Slow opt-ins must leave time for the opt-outs.
-            let is_early = *phase == Phase::OptIns && !has_one_phase;
-            let deadline = if is_early { halfway() } else { deadline };
+            let deadline = if *phase == Phase::OptIns {
+                own_deadline(deadline, phase_count)
+            } else {
+                deadline
+            };
             self.write_rows(call, &converter, rows, deadline).await;
         }
         let mut results = rows.values().flatten().map(|row| row.result.as_ref()?.as_ref().err());

@@ -159,8 +159,9 @@ impl Api {
         call: &Call,
         namespace: &Namespace,
         recorded: &Recorded,
+        deadline: Instant,
     ) -> (Option<v1::Receipt>, String) {
-        match self.authorized_receipt(call, namespace, recorded).await {
+        match self.authorized_receipt(call, namespace, recorded, deadline).await {
             Ok(receipt) => (Some(receipt), String::new()),
             Err(failure) => {
                 let (revision, reason) = (recorded.revision, failure.info().reason);
@@ -179,6 +180,7 @@ impl Api {
         call: &Call,
         namespace: &Namespace,
         recorded: &Recorded,
+        deadline: Instant,
     ) -> Result<v1::Receipt, Failure> {
         let audit = Requirement::over(Permission::Audit, Some(namespace));
         if !View::new(&call.caller, PREFERENCE_PERMISSIONS, Vec::new())
@@ -186,8 +188,7 @@ impl Api {
         {
             return Err(PermissionDenied::new(call.caller.principal().clone(), &audit).into());
         }
-        let until = Instant::now() + limits::RECEIPT_TIMEOUT;
-        let until = until.min(call.deadline.step());
+        let until = deadline.min(Instant::now() + limits::RECEIPT_TIMEOUT);
         let receipt = self.make_receipt(recorded.revision, until).await?;
         if !recorded.changed {
             let event = Event::decode(&receipt.leaf).map_err(|_| Failure::Panicked)?;

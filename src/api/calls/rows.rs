@@ -6,7 +6,7 @@
 use std::{mem, slice};
 
 use refrain_auth::Permission;
-use refrain_authority::{AckLevel, Unavailable};
+use refrain_authority::{AckLevel, Unavailable, own_deadline};
 use refrain_base::Pacer;
 use refrain_domain::{Body, CommandOutcome, Millis, Namespace, Rejection, RequestId, SubjectToken};
 use refrain_proto::v1::{
@@ -86,6 +86,7 @@ pub struct Round<'a> {
     pub api: &'a Api,
     pub call: &'a Call,
     pub converter: &'a Converter<'a>,
+    /// The deadline of a wait for one row.
     pub deadline: Instant,
     caught_up: Option<Result<(), Unavailable>>,
     linearizable_time: Option<Result<Millis, Unavailable>>,
@@ -159,7 +160,8 @@ impl Round<'_> {
 
     /// Writes the rows that have no result. Returns the positions and errors of those that failed.
     async fn run(mut self, rows: &mut [Row]) -> Vec<(usize, Failure)> {
-        let (mut failed, mut pacer) = (Vec::new(), Pacer::start());
+        let (mut failed, mut pacer, deadline) = (Vec::new(), Pacer::start(), self.deadline);
+        self.deadline = own_deadline(deadline, rows.len());
         let (mut bodies, mut sent) =
             (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
         for (index, row) in rows.iter_mut().enumerate().filter(|(_, row)| row.result.is_none()) {
@@ -182,8 +184,8 @@ impl Round<'_> {
         );
         let (caller, digest) = (&self.call.caller, Some(self.converter.settings.digest()));
         let outcomes =
-            self.api.authority().write_rows(until, caller, bodies, digest, self.deadline);
-        let outcomes = outcomes.await;
+            self.api.authority().write_rows(until, caller, bodies, digest, deadline).await;
+        self.deadline = own_deadline(deadline, rows.len());
         (self.caught_up, pacer) = (None, Pacer::start());
         for ((index, kept), outcome) in sent.into_iter().zip(outcomes) {
             let responded = self.respond(&mut rows[index], kept, outcome.map_err(Failure::from));

@@ -272,7 +272,8 @@ impl Round<'_> {
         // The write is committed, so a failure to create the receipt must not fail the call.
         if request.receipt {
             (response.receipt, response.receipt_missing) =
-                Box::pin(api.receipt_for_write(self.call, self.namespace(), &done)).await;
+                Box::pin(api.receipt_for_write(self.call, self.namespace(), &done, self.deadline))
+                    .await;
         }
         if !sent.recorded.is_empty() && self.can_read_after(done.revision).await {
             let (opt_out, opt_in) = sent.purposes.split_at(request.opt_out.len());

@@ -146,7 +146,7 @@ impl Converter<'_> {
         self.api.authority().with_local_state(|state| state.is_stored(subject))
     }
 
-    /// Derives the tokens of a write, which [`writable_tokens`] or [`preference_tokens`] selects from.
+    /// Derives a write's tokens, from which [`writable_tokens`] or [`preference_tokens`] selects.
     pub fn lasting_tokens<'i, I>(
         &self,
         identifiers: &'i [I],

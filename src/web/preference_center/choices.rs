@@ -106,7 +106,9 @@ impl LinkHolder {
             && ctx.accepts_html()
             && let Ok(Some(switches)) = self.switches(ctx).await
         {
-            let (receipt, _) = web.receipt_for_write(&self.call, namespace, result).await;
+            let (receipt, _) = web
+                .receipt_for_write(&self.call, namespace, result, self.call.deadline().step())
+                .await;
             let notice = receipts::saved(ctx, receipt.as_ref());
             return Ok(page(ctx, StatusCode::OK, &switches.form(ctx, purpose, &notice)));
         }
