@@ -93,6 +93,8 @@ struct Shard<K> {
     order: BTreeSet<(u64, K)>,
     /// The array of first occurrences, which is empty until it is used.
     first: Vec<Set<K>>,
+    /// The time and window of the array's last sweep, which a second sweep would not change.
+    swept: (u64, u64),
 }
 
 /// The counts of one key within the window.
@@ -109,7 +111,7 @@ pub struct KeyCounts {
 
 impl<K> Default for Shard<K> {
     fn default() -> Self {
-        Self { by_key: BTreeMap::new(), order: BTreeSet::new(), first: Vec::new() }
+        Self { by_key: BTreeMap::new(), order: BTreeSet::new(), first: Vec::new(), swept: (0, 0) }
     }
 }
 
@@ -144,7 +146,7 @@ impl<K: Key> WindowCounter<K> {
                 {
                     let first =
                         set.iter().position(|(known, _)| known == key).map(|at| set.remove(at).1);
-                    let Some(first) = first.filter(|at| at.saturating_add(window) > now) else {
+                    let Some(first) = first else {
                         if set.len() == WAYS {
                             set.remove(0);
                         }
@@ -211,6 +213,11 @@ fn set_of<'a, K: Key>(array: &'a mut Vec<Set<K>>, key: &K) -> Option<&'a mut Set
 impl<K: Key> Shard<K> {
     /// Removes the keys that have no occurrences within the window.
     fn evict_expired(&mut self, now: u64, window: u64) {
+        if std::mem::replace(&mut self.swept, (now, window)) != (now, window) {
+            for set in &mut self.first {
+                set.retain(|(_, at)| at.saturating_add(window) > now);
+            }
+        }
         while let Some((last, key)) = self.order.first() {
             if last.saturating_add(window) > now {
                 break;
@@ -303,5 +310,7 @@ mod tests {
         }
         assert_eq!(recent.len(), 1 + WAYS);
         assert_eq!(recent.count(&key(0), rule(6, 3, true)), Some(3));
+        recent.count(&[16; 16], rule(16, 3, true));
+        assert_eq!(recent.len(), 1, "first occurrences expire too");
     }
 }
