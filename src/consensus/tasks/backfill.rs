@@ -108,7 +108,8 @@ fn read_types(journal: &Journal, scan: JournalScan) -> Result<BackfillTypes, Str
 /// The tokens that the latest batches of a scan for notices have covered.
 #[derive(Default)]
 struct Visited {
-    scan_until: Revision,
+    /// The position and end of the scan if those batches have been applied.
+    scan: (Revision, Revision),
     tokens: BTreeSet<(u16, Token)>,
 }
 
@@ -119,8 +120,8 @@ async fn backfill_family(
     visited: &mut Visited,
 ) -> Result<Revision, String> {
     let JournalScan { scanned_to: after, scan_until: spread_until } = scan;
-    if visited.scan_until != spread_until || visited.tokens.len() > MAX_VISITED_TOKENS {
-        *visited = Visited { scan_until: spread_until, tokens: BTreeSet::new() };
+    if visited.scan != (after, spread_until) || visited.tokens.len() > MAX_VISITED_TOKENS {
+        visited.tokens.clear();
     }
     let journal = core.journal();
     let read = off_thread(move || events(&journal, after, spread_until)).await;
@@ -143,6 +144,7 @@ async fn backfill_family(
         }
         to = revision;
     }
+    visited.scan = (to, spread_until);
     let batch = BackfillLinks { after, to, persons: persons.into_iter().collect(), spread_until };
     let done = core.propose(&Proposal::internal(Body::BackfillLinks(batch))).await;
     done.map(|_| to).map_err(|error| error.to_string())

@@ -141,7 +141,7 @@ async fn scrub_log(core: &Core) -> io::Result<()> {
 
 /// Waits for a snapshot of everything that has been applied, and returns the last applied index.
 async fn snapshot(core: &Core) -> io::Result<u64> {
-    // The state lock ensures that the index belongs to the state that the caller has seen.
+    // A removal has an entry of its own, whose index is published under the state lock.
     let index = core.with_state(|_| core.replica.progress().borrow().index);
     let mut attempted_at = None::<Instant>;
     while core.snapshots.position() < index {

@@ -87,6 +87,7 @@ impl State {
         let [SubjectToken { token, .. }] = tokens[..] else { return false };
         let is_choice = |record| matches!(record, Record::Statement(one) if !one.is_notice() && !one.is_signal());
         !self.may_have_links(*id, tokens)
+            && self.records.attachments(token).next().is_none()
             && self.records.numbers(token).next().is_none()
             && self.records.of_token(token).all(|(_, stored)| stored.all().all(is_choice))
     }
