@@ -30,7 +30,7 @@ pub async fn consents(options: &Options, rows: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sends batches of opt-outs for at least `items` people, and reports the rate of every five seconds.
+/// Sends batches of opt-outs for at least `items` people, and reports the rate every five seconds.
 pub async fn sustained(options: &Options, items: u32) -> anyhow::Result<()> {
     for _ in 0..options.rounds {
         for cluster in Refrain::start_all(&options.binaries, Duration::ZERO).await? {

@@ -87,7 +87,7 @@ pub const MAX_CORRELATION_ID_BYTES: usize = 64;
 /// log record. Error: `COMMAND_TOO_LARGE`.
 pub const MAX_PROPOSAL_BYTES: usize = 100 * 1_024;
 /// Number of requests that the idempotency table keeps, whatever their age. A request fails with
-/// `REQUEST_ID_EXPIRED` if its ID is older than both [`IDEMPOTENCY_WINDOW_MS`] and the oldest entry.
+/// `REQUEST_ID_EXPIRED` if its ID is older than [`IDEMPOTENCY_WINDOW_MS`] and the oldest entry.
 pub const MAX_IDEMPOTENCY_ENTRIES: usize = 1 << 19;
 /// Number of requests up to which the idempotency table grows from feature level 20, to keep each
 /// for [`IDEMPOTENCY_WINDOW_MS`]. This permits about 280,000 writes per second. Error:

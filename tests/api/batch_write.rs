@@ -130,7 +130,7 @@ async fn batch_writes_the_same_events_as_its_single_writes() {
     let mut located = link(vec![email(&address(4))]);
     located.link.as_mut().unwrap().region = "DE".to_owned();
     // Each batch is in the order in which a node writes it.
-    let batches = [
+    let batches: [Vec<_>; 3] = [
         links.chain([located]).collect(),
         vec![
             change(&address(0), &[], &["marketing.email"]),
@@ -148,19 +148,19 @@ async fn batch_writes_the_same_events_as_its_single_writes() {
         ],
     ];
     let (batched, single) = (Node::start().await, Node::start().await);
-    for items in batches {
+    for mut items in batches {
+        // An opt-in revokes only the opt-outs from before its ID was created.
+        for item in &mut items {
+            item.request_id.clear();
+        }
         let results = write(&batched, batch(items.clone())).await;
         assert!(results.iter().all(|result| !result.contains(' ')), "{results:?}");
-        for BatchWriteItem { request_id, change, link } in items {
+        for BatchWriteItem { change, link, .. } in items {
             let mut client = single.preferences();
             if let Some(change) = change {
-                client
-                    .set_preferences(SetPreferencesRequest { request_id, ..change })
-                    .await
-                    .unwrap();
+                client.set_preferences(change).await.unwrap();
             } else {
-                let link = LinkIdentifiersRequest { request_id, ..link.unwrap() };
-                client.link_identifiers(link).await.unwrap();
+                client.link_identifiers(link.unwrap()).await.unwrap();
             }
         }
     }

@@ -136,7 +136,7 @@ async fn violations_about_people_with_many_identifiers_are_counted_within_deadli
     let report = |person| json!({ "identifiers": person, "purpose": "sale", "processed_at": now });
     let reports: Vec<Value> = people.iter().map(report).collect();
     let body = json!({ "service": "shop", "reports": reports });
-    // Only the statistics have the default deadline. A slow machine would leave reports unevaluated.
+    // Only the statistics have the default deadline, in which a slow machine cannot judge all.
     let headers = [JSON, ("grpc-timeout", "60S")];
     let report = send(&shop.node, "POST", "/v1/default/processing", &headers, body.to_string());
     assert_eq!(report.await.ok()["judged"], 160);

@@ -432,7 +432,8 @@ fn plan(line: Line, region: Option<Result<Region, &str>>) -> LineResult {
             Remark::UnusableIdentifier(reason) if reason.contains("is a placeholder") => {
                 result.left_out.push("left out a placeholder");
             }
-            Remark::Unlinked if is_integer => {}
+            // The value of a group type has been removed from the row.
+            Remark::Unlinked if is_integer || identifiers.is_empty() => {}
             Remark::Unlinked => result.left_out.push(
                 "left out a possible placeholder or an uncertain phone number; if no other \
                  customer has it, link it without --file",

@@ -110,7 +110,6 @@ impl ConsentsArgs {
         let mut findings = Findings::create(report, header, !self.dry_run, output.format)?;
         let loader = Arc::new(Loader {
             lookup: job.lookup.clone(),
-
             valid_for_days: self.valid_for,
             consent_text: self.consent_text.clone(),
             is_dry_run: self.dry_run,

@@ -174,54 +174,54 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn table_matches_btree_map_model(
-                steps in proptest::collection::vec((0u16..30_000, 0u64..300), 0..1_500),
-                capacity in 1usize..900,
-            ) {
-                let mut table = Requests::default();
-                table.set_capacity(capacity);
-                let mut map = BTreeMap::new();
-                let mut floor = None;
-                let mut now = 20_000;
-                for (n, passed) in steps {
-                    now += passed;
-                    let first = map.first_key_value().map(|(first, _)| *first);
-                    let evicts = first.map(|first: u16| first.min(n)).filter(|_| map.len() == capacity);
-                    let is_recent = |n: u16| u64::from(n) + limits::IDEMPOTENCY_WINDOW_MS > now;
-                    match table.lookup(id(n), &[1; 16], Millis(now), false) {
-                        Some(Ok(outcome)) => prop_assert_eq!(map.get(&n), Some(&outcome)),
-                        None => {
-                            prop_assert!(!map.contains_key(&n));
-                            prop_assert!(Some(n) > floor);
-                            prop_assert!(evicts.is_none_or(|evicts| !is_recent(evicts) && evicts != n));
-                            table.insert(id(n), cached_reply(n));
-                            table.shrink(Millis(now));
-    map.insert(n, outcome(n));
-                            if evicts.is_some() {
-                                floor = map.pop_first().map(|(n, _)| n);
-                            }
-                        }
-                        Some(Err(Rejection::TooManyRequests)) =>
-                            prop_assert!(evicts.is_some_and(is_recent)),
-                        Some(Err(Rejection::RequestIdExpired)) => {
-                            prop_assert!(!is_recent(n));
-                            prop_assert!(Some(n) <= floor || evicts == Some(n));
-                        }
-                        Some(Err(rejection)) => {
-                            prop_assert_eq!(rejection.reason(), "REQUEST_ID_INVALID");
-                            prop_assert!(u64::from(n) > now + limits::MAX_REQUEST_ID_AHEAD_MS);
+        #[test]
+        fn table_matches_btree_map_model(
+            steps in proptest::collection::vec((0u16..30_000, 0u64..300), 0..1_500),
+            capacity in 1usize..900,
+        ) {
+            let mut table = Requests::default();
+            table.set_capacity(capacity);
+            let mut map = BTreeMap::new();
+            let mut floor = None;
+            let mut now = 20_000;
+            for (n, passed) in steps {
+                now += passed;
+                let first = map.first_key_value().map(|(first, _)| *first);
+                let evicts = first.map(|first: u16| first.min(n)).filter(|_| map.len() == capacity);
+                let is_recent = |n: u16| u64::from(n) + limits::IDEMPOTENCY_WINDOW_MS > now;
+                match table.lookup(id(n), &[1; 16], Millis(now), false) {
+                    Some(Ok(outcome)) => prop_assert_eq!(map.get(&n), Some(&outcome)),
+                    None => {
+                        prop_assert!(!map.contains_key(&n));
+                        prop_assert!(Some(n) > floor);
+                        prop_assert!(evicts.is_none_or(|evicts| !is_recent(evicts) && evicts != n));
+                        table.insert(id(n), cached_reply(n));
+                        table.shrink(Millis(now));
+                        map.insert(n, outcome(n));
+                        if evicts.is_some() {
+                            floor = map.pop_first().map(|(n, _)| n);
                         }
                     }
-                    prop_assert!(floor.is_none_or(|floor| !is_recent(floor)));
-                    prop_assert_eq!(table.len(), map.len());
-                    prop_assert_eq!(table.floor(), floor.map(id));
+                    Some(Err(Rejection::TooManyRequests)) =>
+                        prop_assert!(evicts.is_some_and(is_recent)),
+                    Some(Err(Rejection::RequestIdExpired)) => {
+                        prop_assert!(!is_recent(n));
+                        prop_assert!(Some(n) <= floor || evicts == Some(n));
+                    }
+                    Some(Err(rejection)) => {
+                        prop_assert_eq!(rejection.reason(), "REQUEST_ID_INVALID");
+                        prop_assert!(u64::from(n) > now + limits::MAX_REQUEST_ID_AHEAD_MS);
+                    }
                 }
-                let actual: Vec<_> = table.iter().map(|(id, _)| id).collect();
-                let expected: Vec<_> = map.keys().map(|n| id(*n)).collect();
-                prop_assert_eq!(actual, expected);
+                prop_assert!(floor.is_none_or(|floor| !is_recent(floor)));
+                prop_assert_eq!(table.len(), map.len());
+                prop_assert_eq!(table.floor(), floor.map(id));
             }
+            let actual: Vec<_> = table.iter().map(|(id, _)| id).collect();
+            let expected: Vec<_> = map.keys().map(|n| id(*n)).collect();
+            prop_assert_eq!(actual, expected);
         }
+    }
 
     #[test]
     fn table_grows_while_entries_are_recent_and_shrinks_afterward() {

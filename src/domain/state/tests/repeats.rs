@@ -86,25 +86,3 @@ fn repeated_request_has_one_event_for_all_of_its_tokens() {
     let mut events = harness.events.iter().filter(|event| event.kind == EventKind::Repeated);
     assert!(events.all(|event| event.tokens.len() == 3));
 }
-
-#[test]
-fn repeat_reports_its_own_decisions_for_a_token_that_has_opted_in_since() {
-    let mut harness = StateHarness::new();
-    for _ in 0..2 {
-        harness.now += 1_000;
-        harness.opt_out(&[1, 2], &["marketing"]).unwrap();
-    }
-    let repeated_at = harness.state.log_time;
-    harness.now += 1_000;
-    harness.opt_in(&[2], &["marketing"]).unwrap();
-    let set = SetPreference {
-        expressed_at: Some(Millis(repeated_at.0 - 500)),
-        ..harness.preference(Change::OptIn, &[3], &["sale"])
-    };
-    harness.send(Body::SetPreference(set)).unwrap();
-    assert!(repeats(&harness) > 0);
-    for event in harness.events.iter().filter(|event| event.kind == EventKind::Repeated) {
-        let is_denied = event.decisions.contains(&(name("marketing"), Decision::Deny));
-        assert!(event.subjects().all(|one| is_denied == (*one == subject(1))), "{event:?}");
-    }
-}

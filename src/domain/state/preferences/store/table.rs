@@ -13,7 +13,7 @@ const PAGE_BYTES: usize = 2_032;
 
 /// A map whose entries are stored densely, behind a hash table of their positions.
 ///
-/// With `BY_TOKEN`, only the token is hashed, so that one probe finds its entries in all partitions.
+/// With `BY_TOKEN`, only the token is hashed, so one probe finds its entries in all partitions.
 /// A lookup of one key then takes time in proportion to those entries.
 #[derive(Debug, Clone)]
 pub struct CompactMap<V, const BY_TOKEN: bool = true> {

@@ -236,7 +236,7 @@ impl Apply<'_> {
     /// Records repeated opt-outs in the journal once they can no longer be deferred. Runs at the
     /// end of a command.
     ///
-    /// The tokens of one request share an event if they have the same purposes and decisions.
+    /// The tokens of one request share an event if they have the same purposes.
     pub fn record_repeats(&mut self) -> Result<(), Rejection> {
         let opt_ins = self.events.iter().filter_map(|(event, _)| event.opted_in_at());
         let due = self.state.take_due_repeats(opt_ins.min());
@@ -256,8 +256,6 @@ impl Apply<'_> {
                     expressed_at: Some(*at),
                     ..self.event(EventKind::Repeated, Detail::None)
                 };
-                let alone = SubjectToken::new(subject.identifier_type.clone(), subject.token);
-                let event = state.with_decisions(event, &[alone]);
                 match &mut open {
                     Some((request, shared))
                         if request == first && is_same_repeat(shared, &event) =>
@@ -275,14 +273,13 @@ impl Apply<'_> {
         if let Some((_, mut event)) = complete {
             (event.id, event.revision) = (self.derived_id(), self.state.revision + 1);
             event.tokens[0].subject.role = TokenRole::Primary;
-            self.state.fold(&event)?;
-            self.events.push((event, None));
+            self.record(event)?;
         }
         Ok(())
     }
 }
 
 fn is_same_repeat(one: &Event, other: &Event) -> bool {
-    (&one.namespace, one.expressed_at, &one.purposes, &one.decisions)
-        == (&other.namespace, other.expressed_at, &other.purposes, &other.decisions)
+    (&one.namespace, one.expressed_at, &one.purposes)
+        == (&other.namespace, other.expressed_at, &other.purposes)
 }
