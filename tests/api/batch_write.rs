@@ -130,7 +130,7 @@ async fn batch_writes_the_same_events_as_its_single_writes() {
     let mut located = link(vec![email(&address(4))]);
     located.link.as_mut().unwrap().region = "DE".to_owned();
     // Each batch is in the order in which a node writes it.
-    let batches: [Vec<_>; 3] = [
+    let rounds: [Vec<_>; 3] = [
         links.chain([located]).collect(),
         vec![
             change(&address(0), &[], &["marketing.email"]),
@@ -148,7 +148,7 @@ async fn batch_writes_the_same_events_as_its_single_writes() {
         ],
     ];
     let (batched, single) = (Node::start().await, Node::start().await);
-    for mut items in batches {
+    for mut items in rounds {
         // An opt-in revokes only the opt-outs from before its ID was created.
         for item in &mut items {
             item.request_id.clear();

@@ -170,8 +170,8 @@ impl Traces {
         let receipt =
             JournalServiceClient::new(channel(&node.client).unwrap()).get_receipt(request).await;
         let leaf = receipt.unwrap().into_inner().receipt.unwrap().leaf;
-        // In a command, the namespace follows the request ID.
-        let command = [&hex::decode(id.replace('-', "")).unwrap()[..], b"\x12\x07default"].concat();
+        // The request ID, as the field of a command's row.
+        let command = [b"\x3a\x10", &hex::decode(id.replace('-', "")).unwrap()[..]].concat();
         Self { revision, needles: [leaf, command] }
     }
 

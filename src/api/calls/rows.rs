@@ -202,12 +202,12 @@ impl Round<'_> {
         let tokens = || tokens.unwrap_or_else(|| converter.lasting_tokens(&identifiers.0));
         Ok(match request {
             Request::Change(change) if failure.is_some() => {
-                let (set, sent) = Box::pin(self.convert_opt_outs(change, identifiers)).await?;
-                (Some(Body::SetPreference(set)), Sent::OptOuts(sent))
+                let (command, sent) = Box::pin(self.convert_opt_outs(change, identifiers)).await?;
+                (Some(Body::SetPreference(command)), Sent::OptOuts(sent))
             }
             Request::Change(change) => {
-                let (set, sent) = self.convert_change(change, identifiers, tokens()).await?;
-                (Some(Body::SetPreference(set)), Sent::Change(sent))
+                let (command, sent) = self.convert_change(change, identifiers, tokens()).await?;
+                (Some(Body::SetPreference(command)), Sent::Change(sent))
             }
             Request::Link(link) => {
                 let (link, sent) = self.convert_link(link, identifiers, tokens()).await?;

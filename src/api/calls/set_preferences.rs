@@ -139,7 +139,7 @@ impl Round<'_> {
         let may_be_outranked =
             set.has_opt_out() && set.expressed_at.is_some_and(|at| self.is_old(at));
         let needs_read = may_be_outranked || !set.opt_in.is_empty();
-        let sent = SentChange {
+        let kept = SentChange {
             returns_at_commit: request.return_at_commit && !request.confirm,
             request_id: set.request_id,
             service,
@@ -150,7 +150,7 @@ impl Round<'_> {
             confirmation_path,
             condition,
         };
-        Ok((set, sent))
+        Ok((set, kept))
     }
 
     async fn preference_command(

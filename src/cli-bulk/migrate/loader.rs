@@ -52,8 +52,7 @@ impl Loader {
             }
             Ok(Outcome::Skipped.into())
         };
-        let counts: Vec<_> = rows.iter().map(|row| count(row)).collect();
-        join_all(counts).await
+        join_all(rows.iter().map(count)).await
     }
 
     /// Records the consents that have an effect. An opt-out that arrives after the lookup is safe,

@@ -124,13 +124,13 @@ fn rows<K: Key>(
     with_key: fn(&K, RecentCount) -> RecentCount,
 ) -> impl Iterator<Item = RecentCount> {
     let row = move |last_s| RecentCount { kind: kind.store(), last_s, ..RecentCount::default() };
-    let counted = counter.iter().map(move |(key, entry)| {
+    let repeated = counter.iter().map(move |(key, entry)| {
         let seconds = entry.seconds.iter().map(|&(at_s, count)| CountedSecond { at_s, count });
         let (seconds, quiet_until_s) = (seconds.collect(), entry.quiet_until);
         with_key(key, RecentCount { seconds, quiet_until_s, ..row(entry.last) })
     });
     let first = counter.first_occurrences();
-    counted.chain(
+    repeated.chain(
         first.map(move |(key, at)| with_key(key, RecentCount { is_first: true, ..row(*at) })),
     )
 }

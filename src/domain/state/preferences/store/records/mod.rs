@@ -153,12 +153,14 @@ impl Records {
             CompactMap::prefetch(shards().map(|(shard, token)| (&shard.numbers, token)));
             let tied: Vec<_> =
                 shards().filter_map(|(shard, token)| shard.tied.of_token(token).next()).collect();
-            tied.iter().for_each(|(_, tied)| _ = black_box(tied.ties.first().map(|tie| tie.to)));
-            let ties = tied
+            for (_, tied) in &tied {
+                black_box(tied.ties.first().map(|tie| tie.to));
+            }
+            let ends = tied
                 .iter()
                 .flat_map(|(key, tied)| tied.ties.iter().take(4).map(|tie| tie.key(**key)));
             known.append(&mut tokens);
-            tokens.extend(ties.map(|key| key.token()).filter(|token| !known.contains(token)));
+            tokens.extend(ends.map(|key| key.token()).filter(|token| !known.contains(token)));
             tokens.dedup();
             if tokens.is_empty() {
                 return;

@@ -78,7 +78,9 @@ impl Records {
             .flat_map(|shard| batches(shard.tied.iter(), |(_, tied)| tied.size()));
         shards.map(|batch| {
             let mut rows = Vec::with_capacity(batch.iter().map(|(_, tied)| tied.size()).sum());
-            batch.iter().for_each(|(key, tied)| tied.write(**key, &mut rows));
+            for (key, tied) in batch {
+                tied.write(*key, &mut rows);
+            }
             UsageSection { ties: rows.into(), ..UsageSection::default() }
         })
     }
