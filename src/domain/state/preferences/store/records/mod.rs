@@ -4,6 +4,7 @@ mod contributions;
 mod devices;
 mod gate_rows;
 mod numbers;
+mod prefetch;
 mod set;
 mod shard;
 mod snapshot;
@@ -11,7 +12,7 @@ mod subject;
 mod tied;
 mod ties;
 
-use std::{collections::BTreeMap, hint::black_box, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use self::shard::Shard;
 use super::link_row::Link;
@@ -35,11 +36,6 @@ pub use tied::{Consent, Tie, Tied};
 
 /// The number of shards. Must be a power of two.
 const SHARDS: usize = 1_024;
-
-/// The distance to which a prefetch follows links: to a number, and on to its other spellings.
-const PREFETCHED_LINKS: usize = 3;
-/// The maximum number of tokens that a prefetch loads at each distance.
-const PREFETCHED_TOKENS: usize = 128;
 
 /// The preference records, identifier links and regions of all subjects.
 #[derive(Debug, Clone)]
@@ -132,40 +128,6 @@ impl Records {
     pub fn successors(&self, token: Token) -> impl Iterator<Item = Key> {
         let links = self.token_shard(token).links.of_token(token);
         links.map(|(key, link)| link.next(key))
-    }
-
-    /// Loads the records of `tokens` into the CPU's cache.
-    pub fn prefetch_records(&self, tokens: impl Iterator<Item = Token>) {
-        CompactMap::prefetch(tokens.map(|token| (&self.token_shard(token).first, token)));
-    }
-
-    /// Loads the memory that writes to `tokens` and to their linked tokens will read into the CPU's
-    /// cache. One write waits for each cache miss in turn, but those of different people overlap.
-    pub fn prefetch(&self, mut tokens: Vec<Token>) {
-        let mut known = Vec::new();
-        for _ in 0..PREFETCHED_LINKS {
-            tokens.truncate(PREFETCHED_TOKENS);
-            let shards = || tokens.iter().map(|token| (self.token_shard(*token), *token));
-            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.first, token)));
-            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.pairs, token)));
-            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.tied, token)));
-            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.links, token)));
-            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.numbers, token)));
-            let tied: Vec<_> =
-                shards().filter_map(|(shard, token)| shard.tied.of_token(token).next()).collect();
-            for (_, tied) in &tied {
-                black_box(tied.ties.first().map(|tie| tie.to));
-            }
-            let ends = tied
-                .iter()
-                .flat_map(|(key, tied)| tied.ties.iter().take(4).map(|tie| tie.key(**key)));
-            known.append(&mut tokens);
-            tokens.extend(ends.map(|key| key.token()).filter(|token| !known.contains(token)));
-            tokens.dedup();
-            if tokens.is_empty() {
-                return;
-            }
-        }
     }
 
     fn token_shard(&self, token: Token) -> &Shard {
