@@ -93,7 +93,8 @@ impl Apply<'_> {
         let links = links && subject.tokens.len() > 1;
         let mut starts = self.state.starts(subject);
         let (mut joining, mut before) = (None, None);
-        if links {
+        let was_isolated = links && self.state.is_isolated(id, subject.tokens);
+        if links && !was_isolated {
             if subject.list.is_none() {
                 self.make_room_in_person(id, subject.tokens)?;
             }
@@ -112,8 +113,13 @@ impl Apply<'_> {
             self.keep_and_extend(&before, &mut starts)?;
             starts = before.with_neighbors(starts);
         }
-        let event = self.events.get(first).map_or(self.command.event_id, |(event, _)| event.id);
-        self.announce(&starts, Cause { event, service: subject.service.map(|name| (id, name)) })?;
+        // The first link of identifiers without records changes no decision.
+        let has_records = |one: &SubjectToken| self.state.records.of_token(one.token).count() > 0;
+        if !was_isolated || subject.tokens.iter().any(has_records) {
+            let event = self.events.get(first).map_or(self.command.event_id, |(one, _)| one.id);
+            let service = subject.service.map(|name| (id, name));
+            self.announce(&starts, Cause { event, service })?;
+        }
         if let Some(shared) = &joining {
             self.count_shared(&self.state.namespace_name(id)?, id, shared, 1);
         }

@@ -86,10 +86,17 @@ impl State {
         let [(id, tokens)] = &starts[..] else { return false };
         let [SubjectToken { token, .. }] = tokens[..] else { return false };
         let is_choice = |record| matches!(record, Record::Statement(one) if !one.is_notice() && !one.is_signal());
-        !self.may_have_links(*id, tokens)
-            && self.records.attachments(token).next().is_none()
-            && self.records.numbers(token).next().is_none()
+        self.is_isolated(*id, tokens)
             && self.records.of_token(token).all(|(_, stored)| stored.all().all(is_choice))
+    }
+
+    /// Returns whether no other token or namespace can affect `tokens`, or be affected by them.
+    pub(super) fn is_isolated(&self, id: NamespaceId, tokens: &[SubjectToken]) -> bool {
+        !self.may_have_links(id, tokens)
+            && tokens.iter().all(|SubjectToken { token, .. }| {
+                self.records.attachments(*token).next().is_none()
+                    && self.records.numbers(*token).next().is_none()
+            })
     }
 
     fn due_notices(&self, web: &Web, id: Id, cause: EventId) -> Due {
