@@ -206,7 +206,7 @@ impl State {
         let keys: Vec<_> = self.records.ties_of(token).into_iter().map(|(key, _)| key).collect();
         for key in keys.into_iter().filter(|key| self.namespaces.owner(key.namespace()) == id) {
             self.records.untie(key, |_| true);
-            self.records.update_tied(key, |tied| tied.retain_consents(|_| false));
+            self.records.update_tied(key, |tied| tied.consents.clear());
         }
     }
 

@@ -79,7 +79,7 @@ impl State {
             .records
             .keys()
             .chain(self.records.links().map(|(key, _)| key))
-            .chain(self.records.all_tied().map(|(key, _)| *key));
+            .chain(self.records.all_tied().map(|(key, _)| key));
         let mut found = Vec::new();
         while !open.is_empty()
             && let Some(key) = keys.next()

@@ -225,7 +225,7 @@ impl Apply<'_> {
                         .records
                         .tied(&key)
                         .into_iter()
-                        .flat_map(|tied| &tied.ties)
+                        .flat_map(|tied| tied.ties)
                         .filter_map(Tie::imports),
                 )
                 .any(|imports| imports.are_all_undone(&list.undone));

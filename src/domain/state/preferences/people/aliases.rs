@@ -53,7 +53,7 @@ impl State {
         }
         for (key, tied) in self.records.all_tied() {
             if tied.ties.iter().any(|tie| tie.kind.is_some()) {
-                found.insert((self.top_namespace(key.namespace()), tied.identifier_type().clone()));
+                found.insert((self.top_namespace(key.namespace()), tied.identifier_type.clone()));
             }
         }
         found

@@ -127,7 +127,7 @@ impl State {
     /// Returns the type under which a token is linked. Records do not store types.
     pub fn linked_type(&self, token: Token) -> Option<IdentifierType> {
         if let Some((_, tied)) = self.records.ties_of(token).first() {
-            return Some(tied.identifier_type().clone());
+            return Some(tied.identifier_type.clone());
         }
         let partition = self.records.linked_in(token).min()?;
         let linked = self.records.linked(Key::new(partition, token))?;

@@ -186,7 +186,7 @@ impl State {
                 && tied.ties.iter().any(|tie| tie.kind.is_some())
                 && self.shared_token(id, &tied.subject(token)).is_none()
                 && self.link_partitions(id, token).is_empty()
-                && self.records.ties_of(token).first().is_some_and(|(first, _)| first == key)
+                && self.records.ties_of(token).first().is_some_and(|(first, _)| *first == key)
                 && let Some(name) = self.namespaces.name(id)
             {
                 *counts.entry(name).or_default() += 1;

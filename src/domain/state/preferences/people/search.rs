@@ -277,7 +277,7 @@ impl<'s> Search<'s> {
                 if let Some((owner, origin)) = self.locate(key.namespace()) {
                     self.read_ties(index, (key, owner), tied);
                     if origin != Origin::Relative && trust == Trust::Full {
-                        self.consents.extend(tied.consents().iter().map(|c| (id, key, origin, *c)));
+                        self.consents.extend(tied.consents.iter().map(|c| (id, key, origin, *c)));
                     }
                 }
             }

@@ -149,7 +149,7 @@ impl State {
     ) -> Option<Web> {
         let is_new = |(from, ties): &Wanted<'_>| {
             let stored = self.records.tied(&Key::new(partition, from.token));
-            let stored = stored.map_or(&[][..], |tied| &tied.ties);
+            let stored = stored.map_or(&[][..], |tied| tied.ties);
             ties.iter().any(|(to, kind)| kind.is_some() && stored.iter().all(|t| t.to != to.bytes))
         };
         if !wanted.iter().any(is_new) || !self.may_have_links(partition, tokens) {
@@ -164,12 +164,12 @@ impl State {
     fn needs_tie(
         &self,
         partition: NamespaceId,
-        stored: Option<&Tied>,
+        stored: Option<Tied<'_>>,
         (from, wanted): &Wanted<'_>,
         index: usize,
     ) -> bool {
         let (to, kind) = wanted[index];
-        let position = |tied: &Tied| tied.ties.iter().position(|tie| tie.to == to.bytes);
+        let position = |tied: Tied<'_>| tied.ties.iter().position(|tie| tie.to == to.bytes);
         let owner = self.namespaces.owner(partition);
         let Some((tied, position)) = stored.and_then(|tied| Some((tied, position(tied)?))) else {
             let requested = self.records.tied(&Key::new(owner, from.token));
@@ -179,7 +179,7 @@ impl State {
         let newer = tied.ties[position + 1..].iter();
         let newer = newer.filter(|tie| tie.kind == kind && !is_listed_first(tie)).count();
         let is_latest = matches!(kind, Some(Kind::Email | Kind::Phone))
-            && Kind::of(tied.identifier_type()) == Kind::Account;
+            && Kind::of(tied.identifier_type) == Kind::Account;
         owner == partition && newer >= if is_latest { 1 } else { RENEWAL_DISTANCE }
     }
 
@@ -202,27 +202,24 @@ impl State {
         }
         for wanted in self.possible_ties(partition, tokens) {
             let key = Key::new(partition, wanted.0.token);
-            let mut tied = self.records.tied(&key).cloned().unwrap_or_else(|| Tied::new(wanted.0));
+            let mut tied = self.records.owned_tied(&key, wanted.0);
             for (index, &(to, kind)) in wanted.1.iter().enumerate().rev() {
-                if self.needs_tie(partition, Some(&tied), &wanted, index) {
+                if self.needs_tie(partition, Some(tied.view()), &wanted, index) {
                     let new = match &event.list {
                         Some(list) => {
                             Tie::imported(to, kind, ImportRange::including(None, list.number))
                         }
                         None => Tie::requested(to, kind, event.revision),
                     };
-                    tied.edit_ties(|ties| {
-                        ties.retain(|tie| tie.to != to.bytes);
-                        ties.reserve_exact(1);
-                        ties.push(new);
-                    });
+                    tied.ties.retain(|tie| tie.to != to.bytes);
+                    tied.ties.push(new);
                 }
             }
-            self.records.set_tied(key, tied);
+            self.records.set_tied(key, tied.view());
             while let Some(oldest) = self.records.tied(&key).and_then(surplus_tie) {
                 self.records.untie(key, |tie| *tie == oldest);
                 for (end, other) in [(key, oldest.to), (oldest.key(key), key.token().bytes)] {
-                    self.records.update_tied(end, |of| of.retain_consents(|c| c.author != other));
+                    self.records.update_tied(end, |of| of.consents.retain(|c| c.author != other));
                 }
             }
         }
@@ -278,7 +275,7 @@ impl State {
                                 || consent.is_from_account && !still_linked.contains(&author))
                     }
                 };
-                self.records.update_tied(key, |tied| tied.retain_consents(|one| !ends(one)));
+                self.records.update_tied(key, |tied| tied.consents.retain(|one| !ends(one)));
                 if self.namespaces.owner(key.namespace()) == id
                     && tokens.iter().any(|named| named.token == token)
                 {
@@ -290,7 +287,7 @@ impl State {
 }
 
 /// Returns the tie that must make room, if a token has too many.
-fn surplus_tie(tied: &Tied) -> Option<Tie> {
+fn surplus_tie(tied: Tied<'_>) -> Option<Tie> {
     let count = |kind| tied.ties.iter().filter(|tie| tie.kind == kind).count();
     let spellings = count(None);
     if spellings > limits::MAX_TIES {

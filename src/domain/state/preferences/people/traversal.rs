@@ -11,9 +11,14 @@ use crate::state::registry::NamespaceId;
 use crate::{IdentifierType, SubjectToken, TokenRole};
 
 impl Search<'_> {
-    pub(super) fn read_ties(&mut self, index: usize, (key, owner): (Key, NamespaceId), of: &Tied) {
+    pub(super) fn read_ties(
+        &mut self,
+        index: usize,
+        (key, owner): (Key, NamespaceId),
+        of: Tied<'_>,
+    ) {
         let (from, trust) = self.adopt_type(index, &of.subject(key.token()));
-        for tie in &of.ties {
+        for tie in of.ties {
             let to = SubjectToken::new(IdentifierType::NONE, tie.key(key).token());
             match tie.kind {
                 None => self.spell(from, &to, owner, trust),

@@ -57,7 +57,7 @@ impl State {
     }
 
     pub(crate) fn is_linked(&self, token: Token) -> bool {
-        self.records.linked_in(token).next().is_some() || !self.records.ties_of(token).is_empty()
+        self.records.linked_in(token).next().is_some() || self.records.is_tied(token)
     }
 
     /// Selects the namespace's partitions and sorts them, starting with the namespace itself. The

@@ -9,7 +9,7 @@ use super::record::Key;
 use crate::token::Token;
 
 /// The size of a page, which leaves room for its reference counts in an allocation of 2 KiB.
-const PAGE_BYTES: usize = 2_032;
+pub const PAGE_BYTES: usize = 2_032;
 
 /// A map whose entries are stored densely, behind a hash table of their positions.
 ///
@@ -115,7 +115,7 @@ impl<V: Clone, const BY_TOKEN: bool> CompactMap<V, BY_TOKEN> {
     }
 
     /// Makes room in the index. Rebuilding it reads the entries in order, which a rehash would not.
-    fn reserve(&mut self, additional: usize) {
+    pub fn reserve(&mut self, additional: usize) {
         let needed = self.len() + additional;
         if needed > self.index.capacity() {
             // The margin keeps alternating removals and insertions from rebuilding it every time.

@@ -5,7 +5,7 @@ use crate::decision::{Choice, Id, Kind, Role};
 use crate::state::preferences::people::search::Depth;
 use crate::state::preferences::people::web::{Edge, Web};
 use crate::state::preferences::store::record::Companions;
-use crate::state::preferences::store::records::{Consent, SubjectRecords, Tied};
+use crate::state::preferences::store::records::{Consent, SubjectRecords};
 use crate::state::preferences::{Key, Statement};
 use crate::state::{State, registry::NamespaceId};
 use crate::{Event, Namespace, Rejection, SubjectToken, Token, limits};
@@ -116,7 +116,7 @@ impl State {
                         && web.find(Token { bytes: one.author, ..token }) == Some(account)
                 };
                 for key in family.iter().map(|id| Key::new(*id, token)) {
-                    self.records.update_tied(key, |of| of.retain_consents(|one| !is_ended(one)));
+                    self.records.update_tied(key, |of| of.consents.retain(|one| !is_ended(one)));
                 }
             }
         }
@@ -155,18 +155,17 @@ impl State {
     /// Stores a consent, unless the same author has a newer one.
     fn add_consent(&mut self, id: NamespaceId, holder: &SubjectToken, new: Consent) {
         let key = Key::new(id, holder.token);
-        let mut tied = self.records.tied(&key).cloned().unwrap_or_else(|| Tied::new(holder));
+        let mut tied = self.records.owned_tied(&key, holder);
         let slot = |one: &Consent| (one.author, one.is_from_account, one.record.purpose());
-        tied.edit_consents(|all| {
-            all.retain(|old| {
-                slot(old) != slot(&new) || old.record.stated_at() > new.record.stated_at()
-            });
-            if all.iter().all(|old| slot(old) != slot(&new)) {
-                all.push(new);
-            }
-            all.drain(..all.len().saturating_sub(limits::MAX_AUTHORED_CONSENTS));
+        let all = &mut tied.consents;
+        all.retain(|old| {
+            slot(old) != slot(&new) || old.record.stated_at() > new.record.stated_at()
         });
-        self.records.set_tied(key, tied);
+        if all.iter().all(|old| slot(old) != slot(&new)) {
+            all.push(new);
+        }
+        all.drain(..all.len().saturating_sub(limits::MAX_AUTHORED_CONSENTS));
+        self.records.set_tied(key, tied.view());
     }
 }
 

@@ -9,6 +9,7 @@ mod set;
 mod shard;
 mod snapshot;
 mod subject;
+mod tie_table;
 mod tied;
 mod ties;
 
@@ -32,7 +33,7 @@ pub use numbers::Number;
 pub use set::StatementSet;
 pub use snapshot::RecordPosition;
 pub use subject::SubjectRecords;
-pub use tied::{Consent, Tie, Tied};
+pub use tied::{Consent, OwnedTied, Tie, Tied};
 
 /// The number of shards. Must be a power of two.
 const SHARDS: usize = 1_024;
@@ -271,12 +272,10 @@ impl Records {
                 }
             }
             for (key, _) in before.tied.iter() {
-                self.update_tied(*key, |tied| {
-                    tied.edit_consents(|consents| {
-                        for consent in consents {
-                            consent.record = consent.record.redated(now, last_correct);
-                        }
-                    });
+                self.update_tied(key, |tied| {
+                    for consent in &mut tied.consents {
+                        consent.record = consent.record.redated(now, last_correct);
+                    }
                 });
             }
             for (key, rows) in before.contributions.iter() {
@@ -452,16 +451,11 @@ impl Records {
         };
         let links = |shard: &Arc<Shard>| {
             let ends = shard.devices.iter().map(|(_, ends)| size_of_val(&**ends)).sum::<usize>();
-            let ties = shard
-                .tied
-                .iter()
-                .map(|(_, one)| size_of_val(&*one.ties) + size_of_val(one.consents()));
             shard.links.bytes()
                 + shard.numbers.bytes()
                 + shard.devices.bytes()
                 + ends
                 + shard.tied.bytes()
-                + ties.sum::<usize>()
         };
         let shards = || self.shards.iter();
         (shards().map(record_bytes).sum(), shards().map(links).sum())

@@ -26,7 +26,7 @@ impl Records {
             let shards = || tokens.iter().map(|token| (self.token_shard(*token), *token));
             CompactMap::prefetch(shards().map(|(shard, token)| (&shard.first, token)));
             CompactMap::prefetch(shards().map(|(shard, token)| (&shard.pairs, token)));
-            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.tied, token)));
+            CompactMap::prefetch(shards().map(|(shard, token)| (&shard.tied.heads, token)));
             CompactMap::prefetch(shards().map(|(shard, token)| (&shard.links, token)));
             CompactMap::prefetch(shards().map(|(shard, token)| (&shard.numbers, token)));
             let tied: Vec<_> =
@@ -36,7 +36,7 @@ impl Records {
             }
             let ends = tied
                 .iter()
-                .flat_map(|(key, tied)| tied.ties.iter().take(4).map(|tie| tie.key(**key)));
+                .flat_map(|(key, tied)| tied.ties.iter().take(4).map(|tie| tie.key(*key)));
             known.append(&mut tokens);
             tokens.extend(ends.map(|key| key.token()).filter(|token| !known.contains(token)));
             tokens.dedup();

@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use super::{Attached, Contribution, Number, SubjectRecords};
+use super::{Attached, Contribution, Number, SubjectRecords, tie_table::TieTable};
 use crate::region::Region;
 use crate::state::preferences::store::link_row::Link;
 use crate::state::preferences::store::record::{ImportRange, Key, Packed, Slot};
@@ -26,7 +26,7 @@ pub struct Shard {
     pub numbers: CompactMap<Number>,
     pub devices: CompactMap<Box<[Attached]>>,
     pub attachment_count: u64,
-    pub tied: CompactMap<super::Tied>,
+    pub tied: TieTable,
     /// The approximate size of `tied` in a snapshot.
     pub tied_bytes: u64,
     pub contributions: CompactMap<Vec<Contribution>>,

@@ -1,6 +1,7 @@
 //! One token's links and authored consents, and their row in a snapshot.
 
 use bytes::Buf as _;
+use smallvec::SmallVec;
 
 use super::GateRow;
 use crate::decision::Kind;
@@ -12,20 +13,24 @@ const HEADER_BYTES: usize = 26;
 const TIE_BYTES: usize = 24;
 const CONSENT_BYTES: usize = 17 + GateRow::BYTES;
 
-/// The identifier types that are stored as an index.
-static COMMON_TYPES: [IdentifierType; 4] =
-    [IdentifierType::EMAIL, IdentifierType::PHONE, IdentifierType::ACCOUNT, IdentifierType::DEVICE];
-
 /// A token's links in one partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tied {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Tied<'a> {
+    pub identifier_type: &'a IdentifierType,
     pub is_primary: bool,
     /// The least recently named comes first.
-    pub ties: Box<[Tie]>,
-    /// The index in [`COMMON_TYPES`], unless there is `rare`.
-    common_type: u8,
-    /// The type and the consents, unless the type is common and there are none.
-    rare: Option<Box<(IdentifierType, Vec<Consent>)>>,
+    pub ties: &'a [Tie],
+    /// The oldest comes first.
+    pub consents: &'a [Consent],
+}
+
+/// A [`Tied`] that can be changed.
+#[derive(Debug, Clone)]
+pub struct OwnedTied {
+    identifier_type: IdentifierType,
+    is_primary: bool,
+    pub ties: SmallVec<Tie, 4>,
+    pub consents: Vec<Consent>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,82 +92,19 @@ impl Tie {
     }
 }
 
-impl Tied {
+impl OwnedTied {
     pub fn new(subject: &SubjectToken) -> Self {
-        let is_primary = subject.role == TokenRole::Primary;
-        Self::of(subject.identifier_type.clone(), is_primary, Box::default(), Vec::new())
-    }
-
-    fn of(
-        name: IdentifierType,
-        is_primary: bool,
-        ties: Box<[Tie]>,
-        mut consents: Vec<Consent>,
-    ) -> Self {
-        match (0..).zip(&COMMON_TYPES).find(|(_, common)| **common == name) {
-            Some((common_type, _)) if consents.is_empty() => {
-                Self { is_primary, ties, common_type, rare: None }
-            }
-            _ => {
-                consents.shrink_to_fit();
-                Self { is_primary, ties, common_type: 0, rare: Some(Box::new((name, consents))) }
-            }
+        Self {
+            identifier_type: subject.identifier_type.clone(),
+            is_primary: subject.role == TokenRole::Primary,
+            ties: SmallVec::new(),
+            consents: Vec::new(),
         }
     }
 
-    pub fn identifier_type(&self) -> &IdentifierType {
-        self.rare.as_ref().map_or(&COMMON_TYPES[usize::from(self.common_type)], |rare| &rare.0)
-    }
-
-    /// Returns the consents, oldest first.
-    pub fn consents(&self) -> &[Consent] {
-        self.rare.as_ref().map_or(&[], |rare| &rare.1)
-    }
-
-    pub fn subject(&self, token: Token) -> SubjectToken {
-        let role = if self.is_primary { TokenRole::Primary } else { TokenRole::Alternate };
-        SubjectToken { role, ..SubjectToken::new(self.identifier_type().clone(), token) }
-    }
-
-    pub fn edit_ties(&mut self, edit: impl FnOnce(&mut Vec<Tie>)) {
-        let mut ties = std::mem::take(&mut self.ties).into_vec();
-        edit(&mut ties);
-        self.ties = ties.into();
-    }
-
-    pub fn edit_consents(&mut self, edit: impl FnOnce(&mut Vec<Consent>)) {
-        let (name, mut consents) = (self.identifier_type().clone(), self.consents().to_vec());
-        edit(&mut consents);
-        *self = Self::of(name, self.is_primary, std::mem::take(&mut self.ties), consents);
-    }
-
-    pub fn retain_consents(&mut self, is_kept: impl Fn(&Consent) -> bool) {
-        self.edit_consents(|consents| consents.retain(is_kept));
-    }
-
-    /// Appends the row for a snapshot.
-    pub(super) fn write(&self, key: Key, row: &mut Vec<u8>) {
-        self.write_with(key, |tie| tie.stamp.get(), row);
-    }
-
-    fn write_with(&self, key: Key, stamp: impl Fn(&Tie) -> u64, row: &mut Vec<u8>) {
-        let name = self.identifier_type().as_str();
-        row.extend_from_slice(&key.to_bytes());
-        row.extend([self.is_primary.into(), name.len().try_into().unwrap_or(u8::MAX)]);
-        for count in [self.ties.len(), self.consents().len()] {
-            row.extend(u16::try_from(count).unwrap_or(u16::MAX).to_be_bytes());
-        }
-        row.extend_from_slice(name.as_bytes());
-        for tie in &self.ties {
-            row.extend_from_slice(&tie.to);
-            row.extend([tie.kind.map_or(0, |kind| kind as u8), tie.is_imported.into()]);
-            row.extend_from_slice(&stamp(tie).to_be_bytes()[2..]);
-        }
-        for Consent { author, is_from_account, record } in self.consents() {
-            row.extend_from_slice(author);
-            row.push((*is_from_account).into());
-            GateRow { key, record: Packed::Statement(*record) }.encode(row);
-        }
+    pub fn view(&self) -> Tied<'_> {
+        let Self { identifier_type, is_primary, ties, consents } = self;
+        Tied { identifier_type, is_primary: *is_primary, ties, consents }
     }
 
     /// Decodes and removes the first row.
@@ -170,10 +112,9 @@ impl Tied {
         let key = Key::from_bytes(rows.split_off(..20)?.try_into().ok()?);
         let (is_primary, name) = (rows.try_get_u8().ok()? != 0, rows.try_get_u8().ok()?);
         let counts = [rows.try_get_u16().ok()?, rows.try_get_u16().ok()?].map(usize::from);
-        let name = str::from_utf8(rows.split_off(..usize::from(name))?).ok()?.parse().ok()?;
-        let stored = rows.split_off(..counts[0] * TIE_BYTES)?;
-        let mut ties = Vec::with_capacity(counts[0]);
-        for tie in stored.as_chunks().0 {
+        let name = str::from_utf8(rows.split_off(..usize::from(name))?).ok()?;
+        let mut ties = SmallVec::new();
+        for tie in rows.split_off(..counts[0] * TIE_BYTES)?.as_chunks().0 {
             ties.push(Tie::from_row(tie)?);
         }
         let consent = |row: &[u8]| {
@@ -183,7 +124,46 @@ impl Tied {
         };
         let consents = rows.split_off(..counts[1] * CONSENT_BYTES)?.chunks(CONSENT_BYTES);
         let consents = consents.map(consent).collect::<Option<_>>()?;
-        Some((key, Self::of(name, is_primary, ties.into(), consents)))
+        Some((key, Self { identifier_type: name.parse().ok()?, is_primary, ties, consents }))
+    }
+}
+
+impl From<Tied<'_>> for OwnedTied {
+    fn from(Tied { identifier_type, is_primary, ties, consents }: Tied<'_>) -> Self {
+        let identifier_type = identifier_type.clone();
+        Self { identifier_type, is_primary, ties: ties.into(), consents: consents.into() }
+    }
+}
+
+impl Tied<'_> {
+    pub fn subject(&self, token: Token) -> SubjectToken {
+        let role = if self.is_primary { TokenRole::Primary } else { TokenRole::Alternate };
+        SubjectToken { role, ..SubjectToken::new(self.identifier_type.clone(), token) }
+    }
+
+    /// Appends the row for a snapshot.
+    pub(super) fn write(&self, key: Key, row: &mut Vec<u8>) {
+        self.write_with(key, |tie| tie.stamp.get(), row);
+    }
+
+    fn write_with(&self, key: Key, stamp: impl Fn(&Tie) -> u64, row: &mut Vec<u8>) {
+        let name = self.identifier_type.as_str();
+        row.extend_from_slice(&key.to_bytes());
+        row.extend([self.is_primary.into(), name.len().try_into().unwrap_or(u8::MAX)]);
+        for count in [self.ties.len(), self.consents.len()] {
+            row.extend(u16::try_from(count).unwrap_or(u16::MAX).to_be_bytes());
+        }
+        row.extend_from_slice(name.as_bytes());
+        for tie in self.ties {
+            row.extend_from_slice(&tie.to);
+            row.extend([tie.kind.map_or(0, |kind| kind as u8), tie.is_imported.into()]);
+            row.extend_from_slice(&stamp(tie).to_be_bytes()[2..]);
+        }
+        for Consent { author, is_from_account, record } in self.consents {
+            row.extend_from_slice(author);
+            row.push((*is_from_account).into());
+            GateRow { key, record: Packed::Statement(*record) }.encode(row);
+        }
     }
 
     pub(super) fn hash(&self, key: Key) -> [u8; 32] {
@@ -195,8 +175,8 @@ impl Tied {
     /// Returns the size of the row.
     pub(super) fn size(&self) -> usize {
         HEADER_BYTES
-            + self.identifier_type().as_str().len()
+            + self.identifier_type.as_str().len()
             + self.ties.len() * TIE_BYTES
-            + self.consents().len() * CONSENT_BYTES
+            + self.consents.len() * CONSENT_BYTES
     }
 }
