@@ -342,6 +342,27 @@ async fn report_keeps_the_changes_of_a_failed_run() {
 }
 
 #[tokio::test]
+async fn repeated_run_settles_the_unconfirmed_rows() {
+    let test = Fixture::start().await;
+    let csv = "email,at,source\nada@example.com,2025-01-01,form\n";
+    test.read(LOAD, csv, 0);
+    let unconfirmed = |name: &str, line: u32| {
+        format!(
+            "{name}@example.com,2025-01-01,form,{line},unconfirmed,OUTCOME_UNKNOWN,\
+             \"the request failed, and may have been applied\"\n"
+        )
+    };
+    let earlier = [unconfirmed("ada", 2), unconfirmed("bob", 3), unconfirmed("eve", 4)];
+    fs::write(test.files.path().join("report.csv.unfinished"), earlier.concat()).unwrap();
+    let report = test.files.path().join("report.csv");
+    let load = format!("{LOAD} --report {}", report.display());
+    test.read(&load, &format!("{csv}bob@example.com,2025-01-01,form\n"), 0);
+    let report = fs::read_to_string(&report).unwrap();
+    assert_contains(&report, &["form,2,recorded,EARLIER_RUN", &earlier[2]]);
+    assert_eq!(report.lines().count(), 3, "{report}");
+}
+
+#[tokio::test]
 async fn every_opt_out_outranks_an_undated_consent() {
     let test = Fixture::start().await;
     let opt_out = |name: &str| format!("email,unsubscribed_at\n{name}@example.com,2000-01-02\n");

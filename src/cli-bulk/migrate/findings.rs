@@ -97,9 +97,17 @@ impl Findings {
         line: u64,
         cells: Vec<String>,
         ignored: &[usize],
-        Finding(outcome, mut cause): Finding,
+        finding: Finding,
         bar: &ProgressBar,
     ) -> Result<(), CommandError> {
+        let was_unconfirmed = self.report().is_some_and(|report| report.settle(line, &cells));
+        let Finding(outcome, mut cause) = match finding {
+            Finding(Outcome::Unchanged, _) if was_unconfirmed => Outcome::Recorded.because(
+                "EARLIER_RUN",
+                "an interrupted run recorded it; its file of revoked opt-outs lists any that ended",
+            ),
+            other => other,
+        };
         self.rows += 1;
         self.unused_identifiers += u64::from(!ignored.is_empty());
         *self.counts.entry(outcome).or_default() += 1;

@@ -1,8 +1,9 @@
 //! The file of `--report`, which copies rows of the input and adds their results.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
-    io::{self, Write as _},
+    io::{self, BufRead as _, BufReader, BufWriter, Write as _},
     mem,
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
@@ -19,6 +20,10 @@ const ADDED_COLUMNS: [&str; 4] =
 
 const BUFFER_BYTES: usize = 1 << 16;
 
+/// The result, reason and detail of a row whose request has an unknown outcome.
+const UNCONFIRMED: [&str; 3] =
+    ["unconfirmed", "OUTCOME_UNKNOWN", "the request failed, and may have been applied"];
+
 pub struct Report {
     target: Target,
     buffer: String,
@@ -27,6 +32,8 @@ pub struct Report {
     /// The file that keeps the lines about changes until a run finishes. A repeated run would find
     /// those rows unchanged.
     journal: Option<PathBuf>,
+    /// The [`UNCONFIRMED`] lines of unfinished runs, until this run reaches their rows.
+    unconfirmed: BTreeSet<String>,
 }
 
 impl Report {
@@ -45,19 +52,26 @@ impl Report {
             name.push(".unfinished");
             PathBuf::from(name)
         });
+        let mut unconfirmed = BTreeSet::new();
         if let Some(journal) = journal.as_ref().filter(|journal| journal.exists()) {
-            let mut earlier = File::open(journal).map_err(CommandError::file("read", journal))?;
-            let mut file = &*target.file;
-            let written = file.write_all(mem::take(&mut buffer).as_bytes());
-            let copied = written.and_then(|()| io::copy(&mut earlier, &mut file));
-            copied.map_err(CommandError::file("write", path))?;
+            let earlier = File::open(journal).map_err(CommandError::file("read", journal))?;
+            let (mut file, marker) = (BufWriter::new(&*target.file), csv_line(UNCONFIRMED));
+            let mut copy = || {
+                file.write_all(mem::take(&mut buffer).as_bytes())?;
+                for line in BufReader::new(&earlier).lines() {
+                    let line = line? + "\n";
+                    if line.ends_with(&marker) {
+                        unconfirmed.insert(line);
+                    } else {
+                        file.write_all(line.as_bytes())?;
+                    }
+                }
+                file.flush()
+            };
+            copy().map_err(CommandError::file("write", path))?;
         }
-        Ok(Self {
-            target,
-            buffer,
-            is_copied: names().map(|name| is_copied(&name)).collect(),
-            journal,
-        })
+        let is_copied = names().map(|name| is_copied(&name)).collect();
+        Ok(Self { target, buffer, is_copied, journal, unconfirmed })
     }
 
     pub fn is_stdout(&self) -> bool {
@@ -71,24 +85,38 @@ impl Report {
         line: u64,
         cells: Vec<String>,
     ) -> Result<(), CommandError> {
-        let detail = "the request failed, and may have been applied";
-        self.add(cells, [&line.to_string(), "unconfirmed", "OUTCOME_UNKNOWN", detail], true).await
+        self.settle(line, &cells);
+        let [result, reason, detail] = UNCONFIRMED;
+        self.add(cells, [&line.to_string(), result, reason, detail], true).await
+    }
+
+    /// Drops a row's unconfirmed line from an unfinished run. Returns whether there was one.
+    pub fn settle(&mut self, line: u64, cells: &[String]) -> bool {
+        let [result, reason, detail] = UNCONFIRMED;
+        !self.unconfirmed.is_empty() && {
+            let line = self.format(cells.to_vec(), [&line.to_string(), result, reason, detail]);
+            self.unconfirmed.remove(&line)
+        }
+    }
+
+    fn format(&self, mut cells: Vec<String>, added: [&str; 4]) -> String {
+        // Extra cells go last, so that the row is still rejected if the report is loaded as it is.
+        let width = self.is_copied.len();
+        cells.resize(cells.len().max(width), String::new());
+        let extra = cells[width..].iter().map(String::as_str);
+        let copied = cells.iter().zip(&self.is_copied).filter(|cell| *cell.1);
+        csv_line(copied.map(|cell| cell.0.as_str()).chain(added).chain(extra))
     }
 
     /// Adds a row with the cells of [`ADDED_COLUMNS`]. `is_change` says whether it changed the
     /// cluster.
     pub async fn add(
         &mut self,
-        mut cells: Vec<String>,
+        cells: Vec<String>,
         added: [&str; 4],
         is_change: bool,
     ) -> Result<(), CommandError> {
-        // Extra cells go last, so that the row is still rejected if the report is loaded as it is.
-        let width = self.is_copied.len();
-        cells.resize(cells.len().max(width), String::new());
-        let extra = cells[width..].iter().map(String::as_str);
-        let copied = cells.iter().zip(&self.is_copied).filter(|cell| *cell.1);
-        let line = csv_line(copied.map(|cell| cell.0.as_str()).chain(added).chain(extra));
+        let line = self.format(cells, added);
         self.buffer.push_str(&line);
         if let Some(journal) = self.journal.as_ref().filter(|_| is_change) {
             let file = File::options().append(true).create(true).mode(0o600).open(journal);
@@ -110,6 +138,7 @@ impl Report {
 
     /// Replaces the previous report.
     pub async fn finish(mut self) -> Result<(), CommandError> {
+        self.buffer.extend(mem::take(&mut self.unconfirmed));
         self.flush().await?;
         finish(vec![self.target])?;
         match self.journal.filter(|journal| journal.exists()) {
