@@ -120,11 +120,14 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
         ..in_namespace("shop", opt_out(ADA, "sale"))
     };
     let response = preferences.set_opt_out(with_token("mailer", mixed)).await;
-    let status = response.as_ref().expect_err("`sale` is not granted").clone();
-    assert_denied(response);
-    assert!(
-        status.message().contains("`opt_out` for `sale` in the namespace `shop`"),
-        "{status:?}"
+    let status = response.expect_err("`sale` is not granted");
+    assert_eq!(status.code(), Code::PermissionDenied);
+    test_support::assert_contains(
+        status.message(),
+        &[
+            "`opt_out` for `sale` in the namespace `shop`",
+            "only the opt-outs for marketing.sms were",
+        ],
     );
 
     let opt_in = SetOptInRequest {
@@ -135,7 +138,7 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
         ..SetOptInRequest::default()
     };
     assert_denied(preferences.set_opt_in(with_token("mailer", opt_in.clone())).await);
-    // The rejected calls changed nothing. Ada's only event is the opt-out by `mailer`.
+    // Ada's only events are the two opt-outs that `mailer` may record.
     let history = ListEventsRequest {
         namespace: "shop".to_owned(),
         identifiers: vec![email(ADA)],
@@ -143,8 +146,10 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
     };
     let events = preferences.list_events(with_token("root", history.clone())).await;
     let events = events.expect("history").into_inner().events;
-    assert_eq!(events.len(), 1);
-    assert_eq!(events[0].principal, "mailer");
+    let mut purposes: Vec<_> = events.iter().map(|event| event.purposes.join(" ")).collect();
+    purposes.sort();
+    assert_eq!(purposes, ["marketing.email", "marketing.sms"]);
+    assert!(events.iter().all(|event| event.principal == "mailer"));
 
     // Calls that return data for all purposes or namespaces require a grant for all of them.
     assert_denied(preferences.list_events(with_token("mailer", history)).await);

@@ -2,6 +2,7 @@
 //! valid opt-outs in it are still recorded. An error in an unrelated field must never cause an
 //! opt-out to be lost.
 
+use refrain_auth::{Permission, Requirements};
 use refrain_domain::{CommandOutcome, PurposeName, Rejection, ServiceName, SetPreference, Signal};
 use refrain_proto::v1::{Identifier, SetPreferencesRequest};
 
@@ -32,7 +33,7 @@ impl SentOptOuts {
 
 impl Round<'_> {
     /// Builds an opt-out command from the valid parts of a request. Fails unless the request has at
-    /// least one valid identifier and purpose.
+    /// least one valid identifier and one permitted purpose.
     pub(super) async fn convert_opt_outs(
         &self,
         request: &SetPreferencesRequest,
@@ -44,6 +45,10 @@ impl Round<'_> {
             let name = PurposeName::parse(name).ok();
             opt_out.extend(name.filter(|name| !opt_out.contains(name)));
         }
+        opt_out.retain(|name| {
+            let needed = Requirements::for_each(Permission::OptOut, self.namespace(), [name]);
+            self.api.authority().authorize(&self.call.caller, &needed).is_ok()
+        });
         if opt_out.is_empty() {
             return Err(Rejection::PurposesRequired);
         }
