@@ -12,8 +12,8 @@ pub const BATCH_ROWS: usize = 100;
 /// The number of batches in flight. A node works on four of a principal's batches at a time.
 pub const CONCURRENT_BATCHES: usize = 4;
 
-/// Writes one item for each row, and returns their results. Sends an item again if it shares an
-/// identifier with an earlier one, or has to wait for the principal's rate limit.
+/// Writes one item for each row, and returns their results. Sends an item again if it has to wait
+/// for the principal's rate limit.
 pub async fn write_batch<T>(
     client: &Client,
     rows: &[T],
@@ -27,20 +27,12 @@ pub async fn write_batch<T>(
     let mut results = send(rows.iter().map(&item).collect()).await;
     loop {
         let errors =
-            || results.iter().enumerate().filter_map(|(at, one)| Some((at, one.as_ref().err()?)));
-        let limited =
-            errors().map(|(_, error)| error).find(|error| error.reason() == "PRINCIPAL_LIMIT");
-        let has_waited = match limited {
-            Some(error) => wait_for_retry(error.clone(), deadline).await.is_ok(),
-            None => false,
-        };
-        // The first item of a batch is never a duplicate, so each batch makes progress.
-        let again = errors().filter(|(_, error)| {
-            error.reason() == "BATCH_DUPLICATE" || has_waited && error.reason() == "PRINCIPAL_LIMIT"
-        });
-        let again: Vec<usize> = again.map(|(at, _)| at).collect();
-        if again.is_empty() {
-            return results;
+            results.iter().enumerate().filter_map(|(at, one)| Some((at, one.as_ref().err()?)));
+        let (again, errors): (Vec<_>, Vec<_>) =
+            errors.filter(|(_, error)| error.reason() == "PRINCIPAL_LIMIT").unzip();
+        match errors.first() {
+            Some(&error) if wait_for_retry(error.clone(), deadline).await.is_ok() => {}
+            Some(_) | None => return results,
         }
         let retried = send(again.iter().map(|at| item(&rows[*at])).collect()).await;
         if retried.iter().any(Result::is_ok) {

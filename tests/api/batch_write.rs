@@ -177,9 +177,11 @@ async fn each_item_needs_its_own_permission() {
         change("ada@example.com", &["marketing"], &[]),
         change("bob@example.com", &[], &["sale"]),
         change("eve@example.com", &["sale"], &[]),
+        change("joe@example.com", &["marketing", "sale"], &[]),
     ]);
     let results = write(&node, with_token("shop", request)).await;
     assert_eq!(results[..2], ["PERMISSION_DENIED not_applied"; 2]);
+    assert_eq!(results[3], "PERMISSION_DENIED opt_outs_taken");
     assert!(!results[2].contains(' '), "{results:?}");
 }
 
@@ -242,14 +244,44 @@ async fn valid_identifier_of_a_rejected_item_counts_as_named() {
 }
 
 #[tokio::test]
-async fn opt_out_of_a_duplicate_is_recorded_last() {
+async fn items_can_share_an_identifier() {
     let node = Node::start().await;
+    let consent = |name: &str| {
+        let mut item = change(&format!("{name}@example.com"), &[], &["sale"]);
+        item.change.as_mut().unwrap().identifiers.push(value("phone", "+14155550123"));
+        item
+    };
     let request = batch(vec![
-        change("ada@example.com", &[], &["sale"]),
+        consent("ada"),
+        consent("bob"),
         change("ada@example.com", &["sale"], &[]),
+        change("ada@example.com", &["analytics"], &[]),
+        link(vec![email("ada@example.com"), value("account", "7")]),
     ]);
-    assert_eq!(write(&node, request).await[1], "BATCH_DUPLICATE opt_outs_taken");
+    let results = write(&node, request).await;
+    assert!(results.iter().all(|result| !result.contains(' ')), "{results:?}");
     assert_eq!(node.check("ada@example.com", "sale").await.reason(), Reason::OptedOut);
+    assert_eq!(node.check("ada@example.com", "analytics").await.reason(), Reason::OptedOut);
+    assert_eq!(node.check("bob@example.com", "sale").await.reason(), Reason::OptedIn);
+}
+
+#[tokio::test]
+async fn opt_in_is_not_to_be_resent_over_a_later_opt_out() {
+    let node = Node::start().await;
+    for (last, expected) in [
+        ("marketing.sms", "OPTED_OUT_SINCE not_applied"),
+        ("*", "OPTED_OUT_SINCE not_applied"),
+        ("sale", "BATCH_DUPLICATE not_applied"),
+    ] {
+        let request = batch(vec![
+            change("ada@example.com", &["marketing"], &[]),
+            change("ada@example.com", &[], &["marketing"]),
+            change("ada@example.com", &[last], &[]),
+        ]);
+        let results = write(&node, request).await;
+        assert_eq!(results[1], expected, "{last}");
+        assert!(!results[2].contains(' '), "{results:?}");
+    }
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ def test_batch_write_returns_the_result_of_each_item(client: Client) -> None:
     ada, bob, eve = (f"{uuid4()}@example.com" for _ in range(3))
     items = [
         BatchWriteItem(change={"identifiers": [{"type": "email", "value": address}], "opt_out": purposes})
-        for address, purposes in [(ada, ["sale"]), (bob, ["nothing"]), (eve, ["sale", "nothing"]), (ada, ["sale"])]
+        for address, purposes in [(ada, ["sale"]), (bob, ["nothing"]), (eve, ["sale", "nothing"])]
     ]
     recorded, *errors = client.batch_write(items)
     assert not isinstance(recorded, Error)
@@ -39,7 +39,6 @@ def test_batch_write_returns_the_result_of_each_item(client: Client) -> None:
     assert [(error.reason, error.outcome) for error in errors if isinstance(error, Error)] == [
         ("PURPOSE_UNKNOWN", "not_applied"),
         ("PURPOSE_UNKNOWN", "opt_outs_taken"),
-        ("BATCH_DUPLICATE", "opt_outs_taken"),
     ]
     assert [bool(client.check(email(address), "sale")) for address in (ada, bob, eve)] == [False, True, False]
 

@@ -1,7 +1,7 @@
 //! `BatchWrite`: independent preference changes and links in one call.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::BTreeMap,
     mem,
     sync::{Arc, Mutex, Weak},
 };
@@ -10,7 +10,7 @@ use prost::Message as _;
 use refrain_auth::Permission;
 use refrain_authority::{Unavailable, own_deadline};
 use refrain_base::{Pacer, ignore_poison};
-use refrain_domain::{IdentifierType, Namespace, Principal, Token};
+use refrain_domain::{Namespace, Principal};
 use refrain_proto::v1::{
     BatchWriteItem, BatchWriteRequest, BatchWriteResponse, BatchWriteResult,
     batch_write_result::Result as ItemResult,
@@ -21,6 +21,7 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
+use super::batch_order::{Phase, reject_reversals};
 use super::rows::{Request, Row};
 use crate::{
     Api, Call,
@@ -69,16 +70,6 @@ impl BatchSlots {
     }
 }
 
-/// The order in which the rows of a batch are written.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
-    /// Opt-ins come first, so that an item that only opts out wins even through a link.
-    OptIns,
-    Others,
-    /// Opt-outs with a reference can wait for the key that encrypts it.
-    References,
-}
-
 impl Api {
     pub async fn batch_write(
         &self,
@@ -111,11 +102,15 @@ impl Api {
         let converter = self.write_converter(namespace, deadline).await?;
         let count = items.len();
         let (mut ready_at, max_ready_at) = (Instant::now(), own_deadline(deadline, count));
-        let mut phases = Vec::with_capacity(items.len());
-        let mut rows: BTreeMap<Phase, Vec<Row>> = BTreeMap::new();
-        let (mut named, mut pacer) = (HashSet::with_capacity(items.len()), Pacer::start());
+        let (mut parsed, mut pacer) = (Vec::with_capacity(count), Pacer::start());
         for item in items {
-            let (phase, mut row) = parse_item(item, &converter, &mut named);
+            parsed.push(parse_item(item, &converter));
+            pacer.pace().await;
+        }
+        reject_reversals(&mut parsed, &converter).await;
+        let mut phases = Vec::with_capacity(count);
+        let mut rows: BTreeMap<Phase, Vec<Row>> = BTreeMap::new();
+        for mut row in parsed {
             // The call itself has paid for the first item.
             if let Some(rate_limiter) = call.rate_limiter()
                 && !phases.is_empty()
@@ -126,9 +121,9 @@ impl Api {
                     Err(exceeded) => row.result = Some(Err(exceeded.into())),
                 }
             }
+            let phase = Phase::of(&row);
             rows.entry(phase).or_insert_with(|| Vec::with_capacity(count - phases.len())).push(row);
             phases.push(phase);
-            pacer.pace().await;
         }
         if ready_at > Instant::now() {
             sleep_until(ready_at).await;
@@ -168,53 +163,27 @@ fn concerns_whole_call(failure: &Failure) -> bool {
     }
 }
 
-/// Derives an item's tokens and adds them to `named`. Rejects an item that is malformed or shares a
-/// token with an earlier one, except for its opt-outs.
-fn parse_item(
-    item: BatchWriteItem,
-    converter: &Converter<'_>,
-    named: &mut HashSet<Token>,
-) -> (Phase, Row) {
+/// Derives an item's tokens. Rejects a malformed item, except for its opt-outs.
+fn parse_item(item: BatchWriteItem, converter: &Converter<'_>) -> Row {
     let BatchWriteItem { request_id, change, link } = item;
     let has_one_request = change.is_some() != link.is_some();
     let mut row = Row::new(match change {
         Some(change) => Request::Change(change),
         None => Request::Link(link.unwrap_or_default()),
     });
-    let (own_namespace, own_id, phase) = match &mut row.request {
-        Request::Change(change) => {
-            let phase = match (change.opt_in.is_empty(), change.reference.is_empty()) {
-                (false, _) => Phase::OptIns,
-                (true, true) => Phase::Others,
-                (true, false) => Phase::References,
-            };
-            (&change.namespace, &mut change.request_id, phase)
-        }
-        Request::Link(link) => (&link.namespace, &mut link.request_id, Phase::Others),
+    let (own_namespace, own_id) = match &mut row.request {
+        Request::Change(change) => (&change.namespace, &mut change.request_id),
+        Request::Link(link) => (&link.namespace, &mut link.request_id),
     };
     let is_here = ["", converter.settings.namespace.as_str()].contains(&own_namespace.as_str());
     let has_own_id = !mem::replace(own_id, request_id).is_empty();
-
-    let tokens = converter.lasting_tokens(&row.identifiers.0);
-    let mut stored = match &tokens {
-        Ok(tokens) => convert::writable_tokens(tokens.clone()),
-        Err(_) => converter.valid_tokens(&row.identifiers).unwrap_or_default().0,
-    };
-    stored.retain(|one| one.identifier_type != IdentifierType::PLACEHOLDER);
-    let is_duplicate = stored.iter().any(|one| named.contains(&one.token));
-    named.extend(stored.iter().map(|one| one.token));
-    row.tokens = Some(tokens);
-
+    row.tokens = Some(converter.lasting_tokens(&row.identifiers.0));
     if !is_here {
         row.result = Some(Err(Input::BatchItemInvalid.into()));
     } else if has_own_id || !has_one_request {
         row.fail(Input::BatchItemInvalid.into());
-    } else if is_duplicate {
-        row.fail(Input::BatchDuplicate.into());
-    } else {
-        return (phase, row);
     }
-    (Phase::Others, row)
+    row
 }
 
 #[cfg(test)]

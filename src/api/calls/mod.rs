@@ -5,6 +5,7 @@ mod aftermath;
 pub(crate) mod aliases;
 mod audit;
 mod backup;
+mod batch_order;
 pub(crate) mod batch_write;
 mod changes;
 pub mod check;

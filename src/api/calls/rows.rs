@@ -69,6 +69,10 @@ impl Row {
         }
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.failure.is_some() || matches!(self.result, Some(Err(_)))
+    }
+
     pub fn into_result(self) -> Result<Response, Failure> {
         self.result.unwrap_or(Err(Failure::Panicked))
     }

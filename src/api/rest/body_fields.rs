@@ -79,6 +79,7 @@ pub(super) fn may_be_null(field: &FieldDescriptor) -> bool {
     let has_presence = field.supports_presence()
         || field.is_list()
         || matches!(field.kind(), Kind::Enum(_))
+        || field.name() == "region"
         || field.full_name() == "refrain.v1.SchemaFloor.purpose";
     has_presence && !is_required(field)
 }

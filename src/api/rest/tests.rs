@@ -163,7 +163,7 @@ fn value_of_wrong_type_is_rejected() {
 
 #[test]
 fn null_is_accepted_for_optional_fields() {
-    let text = r#"{"identifiers":[],"preferences":{},"signal":null,"evidence":null}"#;
+    let text = r#"{"identifiers":[],"preferences":{},"signal":null,"evidence":null,"region":null}"#;
     let empty = v1::SetPreferencesRequest::default();
     assert_eq!(read(text), Ok(empty));
     let floor = v1::SchemaFloor { version: 1, ..v1::SchemaFloor::default() };

@@ -20,9 +20,8 @@ failures! {
             ("an item must have either `change` or `link`, and leave `request_id` and `namespace` \
               empty inside it");
         BatchDuplicate "BATCH_DUPLICATE"
-            ("an earlier item of the batch has one of these identifiers; send this item in a later \
-              batch, and with a new request ID only if it opts in to a purpose of an earlier \
-              item's opt-out")
+            ("an earlier item of the batch opts out one of these identifiers; send this opt-in in a \
+              later batch, and with a new request ID only if it reverses that opt-out")
             InvalidArgument "send the item in a later batch";
         BatchHeaderInvalid "BATCH_HEADER_INVALID"
             ("`Idempotency-Key` and `If-Match` do not apply to a batch; give each item a \

@@ -167,9 +167,8 @@ impl LinkFileArgs {
         let mut summary = Summary::default();
         while let Some(results) = batches.next().await {
             for result in results.map_err(io::Error::from)? {
-                let advise =
-                    |error| link_failure(error).advise("it is safe to send the whole file again");
-                summary.add(result.map_err(advise)?, output);
+                let result = result.map_err(|error| summary.failure(error))?;
+                summary.add(result, output);
             }
         }
         drop(batches);
@@ -329,6 +328,15 @@ impl Summary {
         if let Some(message) = &join {
             self.note("join", line, message, output);
         }
+    }
+
+    /// Returns the error that stops the load, with its progress.
+    fn failure(&self, error: Error) -> CommandError {
+        let done = self.previous_line.map(|line| format!("the rows up to line {line} are done; "));
+        link_failure(error).advise(format!(
+            "{}some later rows may have been applied, and it is safe to send the whole file again",
+            done.unwrap_or_default()
+        ))
     }
 
     fn note(&mut self, kind: &'static str, line: u64, message: &str, output: &Output) {

@@ -60,7 +60,8 @@ async fn link_stores_regions() {
     shell.expect(&format!("ada: {link} --region EU"), 64).await;
     shell.expect(&format!("ada: {link} --region-column land"), 65).await;
     let link = format!("{link} --region-column country");
-    assert_contains(&shell.expect(&format!("crm: {link}"), 77).await, &["requires `opt_in`"]);
+    let denied = shell.expect(&format!("crm: {link}"), 77).await;
+    assert_contains(&denied, &["requires `opt_in`", "rows may have been applied"]);
     let linked = shell.expect(&format!("ada: {link}"), 65).await;
     assert_contains(&linked, &["line 6: unknown region", "stored the region of 3 rows"]);
     assert!(!linked.contains("ignored columns"), "{linked}");
