@@ -266,22 +266,30 @@ async fn items_can_share_an_identifier() {
 }
 
 #[tokio::test]
-async fn opt_in_is_not_to_be_resent_over_a_later_opt_out() {
+async fn resending_the_duplicates_keeps_the_order_of_choices() {
     let node = Node::start().await;
-    for (last, expected) in [
-        ("marketing.sms", "OPTED_OUT_SINCE not_applied"),
-        ("*", "OPTED_OUT_SINCE not_applied"),
-        ("sale", "BATCH_DUPLICATE not_applied"),
-    ] {
-        let request = batch(vec![
-            change("ada@example.com", &["marketing"], &[]),
-            change("ada@example.com", &[], &["marketing"]),
-            change("ada@example.com", &[last], &[]),
-        ]);
-        let results = write(&node, request).await;
-        assert_eq!(results[1], expected, "{last}");
-        assert!(!results[2].contains(' '), "{results:?}");
-    }
+    let mut items = vec![
+        change("ada@example.com", &["marketing"], &[]),
+        change("ada@example.com", &[], &["marketing"]),
+        change("ada@example.com", &["marketing.sms"], &[]),
+    ];
+    let results = write(&node, batch(items.clone())).await;
+    assert_eq!(results[1..], ["BATCH_DUPLICATE not_applied", "BATCH_DUPLICATE opt_outs_taken"]);
+    items[1].request_id.clear();
+    let results = write(&node, batch(items.split_off(1))).await;
+    assert!(results.iter().all(|result| !result.contains(' ')), "{results:?}");
+    assert_eq!(node.check("ada@example.com", "marketing.email").await.reason(), Reason::OptedIn);
+    assert_eq!(node.check("ada@example.com", "marketing.sms").await.reason(), Reason::OptedOut);
+}
+
+#[tokio::test]
+async fn opt_in_does_not_overtake_a_link() {
+    let node = Node::start().await;
+    let request = batch(vec![
+        link(vec![email("ada@example.com"), value("account", "7")]),
+        change("ada@example.com", &[], &["sale"]),
+    ]);
+    assert_eq!(write(&node, request).await[1], "BATCH_DUPLICATE not_applied");
 }
 
 #[tokio::test]

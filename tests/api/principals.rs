@@ -18,7 +18,7 @@ use test_support::builders::{
 };
 use tonic::Code;
 
-use super::support::{Node, assert_rejected};
+use super::support::{Node, assert_opted_out, assert_rejected};
 
 pub fn grant(
     permissions: &[Permission],
@@ -120,14 +120,11 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
         ..in_namespace("shop", opt_out(ADA, "sale"))
     };
     let response = preferences.set_opt_out(with_token("mailer", mixed)).await;
-    let status = response.expect_err("`sale` is not granted");
-    assert_eq!(status.code(), Code::PermissionDenied);
-    test_support::assert_contains(
-        status.message(),
-        &[
-            "`opt_out` for `sale` in the namespace `shop`",
-            "only the opt-outs for marketing.sms were",
-        ],
+    let status = response.as_ref().expect_err("`sale` is not granted").clone();
+    assert_opted_out(response, Code::PermissionDenied, "PERMISSION_DENIED", "marketing.sms");
+    assert!(
+        status.message().contains("`opt_out` for `sale` in the namespace `shop`"),
+        "{status:?}"
     );
 
     let opt_in = SetOptInRequest {

@@ -352,14 +352,21 @@ async fn repeated_run_settles_the_unconfirmed_rows() {
              \"the request failed, and may have been applied\"\n"
         )
     };
-    let earlier = [unconfirmed("ada", 2), unconfirmed("bob", 3), unconfirmed("eve", 4)];
+    let settled = "joe@example.com,2025-01-01,form,5,resubscribed,OPT_OUT_REVOKED,\n".to_owned();
+    let earlier = [
+        unconfirmed("ada", 2),
+        unconfirmed("bob", 3),
+        unconfirmed("eve", 4),
+        unconfirmed("joe", 5),
+        settled,
+    ];
     fs::write(test.files.path().join("report.csv.unfinished"), earlier.concat()).unwrap();
     let report = test.files.path().join("report.csv");
     let load = format!("{LOAD} --report {}", report.display());
     test.read(&load, &format!("{csv}bob@example.com,2025-01-01,form\n"), 0);
     let report = fs::read_to_string(&report).unwrap();
-    assert_contains(&report, &["form,2,recorded,EARLIER_RUN", &earlier[2]]);
-    assert_eq!(report.lines().count(), 3, "{report}");
+    assert_contains(&report, &["form,2,recorded,EARLIER_RUN", &earlier[2], &earlier[4]]);
+    assert_eq!(report.lines().count(), 4, "{report}");
 }
 
 #[tokio::test]

@@ -21,7 +21,7 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
-use super::batch_order::{Phase, reject_reversals};
+use super::batch_order::{Phase, reject_overtaking};
 use super::rows::{Request, Row};
 use crate::{
     Api, Call,
@@ -107,7 +107,7 @@ impl Api {
             parsed.push(parse_item(item, &converter));
             pacer.pace().await;
         }
-        reject_reversals(&mut parsed, &converter).await;
+        reject_overtaking(&mut parsed, &converter).await;
         let mut phases = Vec::with_capacity(count);
         let mut rows: BTreeMap<Phase, Vec<Row>> = BTreeMap::new();
         for mut row in parsed {

@@ -100,11 +100,13 @@ impl Findings {
         finding: Finding,
         bar: &ProgressBar,
     ) -> Result<(), CommandError> {
-        let was_unconfirmed = self.report().is_some_and(|report| report.settle(line, &cells));
+        let is_judged = !matches!(finding.0, Outcome::Skipped | Outcome::Rejected);
+        let was_unconfirmed =
+            is_judged && self.report().is_some_and(|report| report.settle(line, &cells));
         let Finding(outcome, mut cause) = match finding {
             Finding(Outcome::Unchanged, _) if was_unconfirmed => Outcome::Recorded.because(
                 "EARLIER_RUN",
-                "an interrupted run recorded it; its file of revoked opt-outs lists any that ended",
+                "an interrupted run probably recorded it; see that run's revoked opt-outs",
             ),
             other => other,
         };

@@ -32,7 +32,7 @@ pub struct Report {
     /// The file that keeps the lines about changes until a run finishes. A repeated run would find
     /// those rows unchanged.
     journal: Option<PathBuf>,
-    /// The [`UNCONFIRMED`] lines of unfinished runs, until this run reaches their rows.
+    /// The lines of unfinished runs that end in [`UNCONFIRMED`], until this run reaches their rows.
     unconfirmed: BTreeSet<String>,
 }
 
@@ -58,8 +58,11 @@ impl Report {
             let (mut file, marker) = (BufWriter::new(&*target.file), csv_line(UNCONFIRMED));
             let mut copy = || {
                 file.write_all(mem::take(&mut buffer).as_bytes())?;
-                for line in BufReader::new(&earlier).lines() {
-                    let line = line? + "\n";
+                for line in BufReader::new(&earlier).split(b'\n') {
+                    let line = format!("{}\n", String::from_utf8_lossy(&line?));
+                    // A later run may have settled the row before it was interrupted too.
+                    unconfirmed
+                        .retain(|one: &String| !line.starts_with(one.trim_end_matches(&marker)));
                     if line.ends_with(&marker) {
                         unconfirmed.insert(line);
                     } else {
