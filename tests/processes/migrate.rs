@@ -237,8 +237,8 @@ async fn consent_is_not_superseded_by_a_bounce_or_by_another_user_of_a_number() 
         eve@example.com,2024-06-01T10:00:00Z,form
         kim@example.com,2024-06-01T10:00:00Z,form";
     let report = test.read(LOAD, consents, 0);
-    // Kim's older opt-out had also denied Bob, so both are in the file that restores it.
-    assert_contains(&report, &["1 recorded", "2 resubscribed", "line 2: superseded"]);
+    // Kim's older opt-out had also denied Bob, but restoring it must not give Bob one of his own.
+    assert_contains(&report, &["2 recorded", "1 resubscribed", "line 2: superseded"]);
     test.check("bob", 0);
     assert_eq!(test.check("eve", 3)["reason"], "BOUNCED");
 }

@@ -139,12 +139,14 @@ impl Loader {
                 one.change() == Change::OptIn && one.purpose == *purpose && is_current(one)
             });
             for opt_out in preferences.iter().filter(|one| checked.is_denied_by(one, purpose)) {
-                if !is_current(opt_out) {
-                    revoked.push((checked.identifier.clone(), describe(opt_out)));
-                } else if !(opt_out.inherited && self.lookup.is_inferred(checked).await?) {
+                if opt_out.inherited && self.lookup.is_inferred(checked).await? {
+                    continue;
+                }
+                if is_current(opt_out) {
                     let finding = Outcome::Superseded.because("OPTED_OUT_SINCE", describe(opt_out));
                     return Ok(Effect::None(finding));
                 }
+                revoked.push((checked.identifier.clone(), describe(opt_out)));
             }
         }
         revoked.dedup();
