@@ -1,8 +1,14 @@
 //! Writes the rows of a load in batches.
 
+use std::{
+    collections::{HashSet, VecDeque},
+    hash::{BuildHasher as _, RandomState},
+};
+
+use futures::future::BoxFuture;
 use refrain_client::{Client, Error, Written};
-use refrain_proto::v1::BatchWriteItem;
-use tokio::time::Instant;
+use refrain_proto::v1::{BatchWriteItem, Identifier, identifier::Form};
+use tokio::{sync::watch, time::Instant};
 
 use crate::rate_limit::{RATE_LIMIT_TIMEOUT, wait_for_retry};
 
@@ -11,6 +17,39 @@ pub const BATCH_ROWS: usize = 100;
 
 /// The number of batches in flight. A node works on four of a principal's batches at a time.
 pub const CONCURRENT_BATCHES: usize = 4;
+
+/// Keeps the order of concurrent batches that share an identifier, so that a later row wins.
+#[derive(Default)]
+pub struct BatchOrder {
+    hasher: RandomState,
+    /// The hashed identifiers of each batch in flight, and a channel that closes when it is done.
+    recent: VecDeque<(HashSet<u64>, watch::Receiver<()>)>,
+}
+
+impl BatchOrder {
+    /// Adds a batch, and waits for its turn. The caller must keep the result until it is done.
+    pub fn enter<'a>(
+        &mut self,
+        identifiers: impl Iterator<Item = &'a Identifier>,
+    ) -> BoxFuture<'static, watch::Sender<()>> {
+        let hash = |one: &Identifier| match &one.form {
+            Some(Form::Value(value)) => self.hasher.hash_one(value.trim().to_lowercase()),
+            other => self.hasher.hash_one(other),
+        };
+        let own: HashSet<_> = identifiers.map(hash).collect();
+        let earlier = self.recent.iter().filter(|(other, _)| !own.is_disjoint(other));
+        let earlier: Vec<_> = earlier.map(|(_, done)| done.clone()).collect();
+        let (sender, done) = watch::channel(());
+        self.recent.push_front((own, done));
+        self.recent.truncate(CONCURRENT_BATCHES);
+        Box::pin(async move {
+            for mut done in earlier {
+                while done.changed().await.is_ok() {}
+            }
+            sender
+        })
+    }
+}
 
 /// Writes one item for each row, and returns their results. Sends an item again if it has to wait
 /// for the principal's rate limit.
@@ -39,5 +78,27 @@ pub async fn write_batch<T>(
             deadline = Instant::now() + RATE_LIMIT_TIMEOUT;
         }
         again.into_iter().zip(retried).for_each(|(at, result)| results[at] = result);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn batch_waits_only_for_those_that_share_an_identifier() {
+        let mut order = BatchOrder::default();
+        let mut enter = |value: &str| {
+            let form = Some(Form::Value(value.to_owned()));
+            order.enter([&Identifier { r#type: "email".to_owned(), form }].into_iter())
+        };
+        let first = enter("ada@example.com").await;
+        let mut repeated = enter("Ada@example.com");
+        assert!(enter("bob@example.com").now_or_never().is_some());
+        assert!((&mut repeated).now_or_never().is_none());
+        drop(first);
+        repeated.await;
     }
 }

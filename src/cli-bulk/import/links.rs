@@ -26,7 +26,7 @@ use super::{
     rows::{Read, spawn_reader},
 };
 use crate::{
-    batch_writer::{BATCH_ROWS, CONCURRENT_BATCHES, write_batch},
+    batch_writer::{BATCH_ROWS, BatchOrder, CONCURRENT_BATCHES, write_batch},
     level,
     mapping::read_file,
 };
@@ -158,10 +158,16 @@ impl LinkFileArgs {
             });
             LineResult { join, ..plan(line, region) }
         });
+        let mut order = BatchOrder::default();
         let batches = rows.ready_chunks(BATCH_ROWS).map(|rows| {
             let client = (!self.dry_run).then(|| session.client.clone());
+            let unsent = rows.iter().filter_map(|row| row.unsent.as_ref());
+            let turn = order.enter(unsent.flat_map(|(identifiers, _)| identifiers));
             // A task keeps running while the results before its own are printed.
-            tokio::spawn(link(rows, client))
+            tokio::spawn(async move {
+                let _done = turn.await;
+                link(rows, client).await
+            })
         });
         let mut batches = batches.buffered(CONCURRENT_BATCHES);
         let mut summary = Summary::default();
