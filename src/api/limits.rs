@@ -121,3 +121,6 @@ pub const MAX_REDATED_AGE_MS: u64 = 8 * 24 * 3_600_000;
 
 /// Maximum time that one call searches the journal for opt-outs from before an alias.
 pub const ALIAS_SCAN_TIME: Duration = Duration::from_secs(1);
+
+/// Maximum age of an opt-out that a batch dates before its arrival, for a later item to revoke.
+pub const MAX_BATCH_BACKDATING_MS: u64 = 60_000;

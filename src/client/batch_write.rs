@@ -22,10 +22,10 @@ pub enum Written {
 impl Client {
     /// Records up to 1,000 independent changes and links, and returns the result of each, in order.
     ///
-    /// A rejected item affects no other. An opt-in fails with `BATCH_DUPLICATE` if an earlier item
-    /// opts out or links one of its identifiers, and so do the later items with its identifiers.
-    /// Send all of them in the next batch. The client's retries are idempotent, as for
-    /// [`Client::opt_out`]. To retry after an error yourself, set each item's `request_id`.
+    /// A rejected item affects no other. Items that share an identifier are applied in order. If an
+    /// opt-in that reverses an earlier item fails with `BATCH_DUPLICATE`, send it again with a new
+    /// request ID. The client's retries are idempotent, as for [`Client::opt_out`]. To retry after
+    /// an error yourself, set each item's `request_id`.
     pub async fn batch_write(
         &self,
         mut items: Vec<v1::BatchWriteItem>,

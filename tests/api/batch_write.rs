@@ -1,5 +1,7 @@
 //! `BatchWrite` over gRPC, REST and the Rust client.
 
+use std::time::{Duration, SystemTime};
+
 use refrain::{
     client::{Client, Outcome, Written},
     node::auth::Permission,
@@ -63,19 +65,11 @@ async fn items_are_independent_and_applied_once() {
         change("eve@example.com", &[], &["sale"]),
         link(vec![email("joe@example.com"), value("account", "7")]),
         change("kim@example.com", &["sale"], &["nothing"]),
-        change("ADA@example.com", &[], &["sale"]),
         BatchWriteItem::default(),
     ]);
     let results = write(&node, request.clone()).await;
     assert_eq!(results[1], "PURPOSE_UNKNOWN not_applied");
-    assert_eq!(
-        results[4..],
-        [
-            "PURPOSE_UNKNOWN opt_outs_taken",
-            "BATCH_DUPLICATE not_applied",
-            "BATCH_ITEM_INVALID not_applied"
-        ]
-    );
+    assert_eq!(results[4..], ["PURPOSE_UNKNOWN opt_outs_taken", "BATCH_ITEM_INVALID not_applied"]);
     for (address, decision, event_id) in [
         ("ada@example.com", Decision::Deny, &results[0]),
         ("eve@example.com", Decision::Allow, &results[2]),
@@ -266,30 +260,63 @@ async fn items_can_share_an_identifier() {
 }
 
 #[tokio::test]
-async fn resending_the_duplicates_keeps_the_order_of_choices() {
+async fn choices_of_one_person_keep_their_order() {
     let node = Node::start().await;
-    let mut items = vec![
-        change("ada@example.com", &["marketing"], &[]),
-        change("ada@example.com", &[], &["marketing"]),
-        change("ada@example.com", &["marketing.sms"], &[]),
-    ];
-    let results = write(&node, batch(items.clone())).await;
-    assert_eq!(results[1..], ["BATCH_DUPLICATE not_applied", "BATCH_DUPLICATE opt_outs_taken"]);
-    items[1].request_id.clear();
-    let results = write(&node, batch(items.split_off(1))).await;
-    assert!(results.iter().all(|result| !result.contains(' ')), "{results:?}");
-    assert_eq!(node.check("ada@example.com", "marketing.email").await.reason(), Reason::OptedIn);
-    assert_eq!(node.check("ada@example.com", "marketing.sms").await.reason(), Reason::OptedOut);
+    let opt_out = change("ada@example.com", &["marketing"], &[]);
+    let mut consent = change("ada@example.com", &[], &["marketing"]);
+    consent.change.as_mut().unwrap().identifiers.push(value("account", "7"));
+    let items = vec![opt_out, consent, change("ada@example.com", &["marketing.sms"], &[])];
+    for _attempt in 0..2 {
+        let results = write(&node, batch(items.clone())).await;
+        assert!(results.iter().all(|result| !result.contains(' ')), "{results:?}");
+        let reason = async |purpose| node.check("ada@example.com", purpose).await.reason();
+        assert_eq!(reason("marketing.email").await, Reason::OptedIn);
+        assert_eq!(reason("marketing.sms").await, Reason::OptedOut);
+    }
 }
 
 #[tokio::test]
-async fn opt_in_does_not_overtake_a_link() {
+async fn recent_dates_decide_between_the_items_of_one_person() {
     let node = Node::start().await;
-    let request = batch(vec![
-        link(vec![email("ada@example.com"), value("account", "7")]),
-        change("ada@example.com", &[], &["sale"]),
-    ]);
-    assert_eq!(write(&node, request).await[1], "BATCH_DUPLICATE not_applied");
+    let dated = |mut item: BatchWriteItem, age: u64| {
+        let at = SystemTime::now() - Duration::from_secs(age);
+        item.change.as_mut().unwrap().expressed_at = Some(at.into());
+        item
+    };
+    for (address, age, reason) in
+        [("ada@example.com", 10, Reason::OptedIn), ("bob@example.com", 30, Reason::OptedOut)]
+    {
+        let opt_out = dated(change(address, &["sale"], &[]), 20);
+        write(&node, batch(vec![opt_out, dated(change(address, &[], &["sale"]), age)])).await;
+        assert_eq!(node.check(address, "sale").await.reason(), reason, "{address}");
+    }
+}
+
+#[tokio::test]
+async fn reversal_is_to_be_resent_only_if_it_is_the_last_choice() {
+    let node = Node::start().await;
+    for (address, count, expected) in [
+        ("ada@example.com", 3, "BATCH_DUPLICATE not_applied"),
+        ("bob@example.com", 4, "OPTED_OUT_SINCE not_applied"),
+    ] {
+        let (opt_in, opt_out) = (&["marketing"][..], &["marketing"][..]);
+        let toggle = |n| {
+            if n % 2 == 0 { change(address, &[], opt_in) } else { change(address, opt_out, &[]) }
+        };
+        let results = write(&node, batch((0..count).map(toggle).collect())).await;
+        assert_eq!(results[2], expected);
+        assert_eq!(node.check(address, "marketing").await.reason(), Reason::OptedOut);
+    }
+}
+
+#[tokio::test]
+async fn opt_in_of_an_account_covers_the_address_of_an_earlier_link() {
+    let node = Node::start().await;
+    let mut consent = change("ada@example.com", &[], &["marketing.email"]);
+    consent.change.as_mut().unwrap().identifiers = vec![value("account", "7")];
+    let link = link(vec![email("ada@example.com"), value("account", "7")]);
+    write(&node, batch(vec![link, consent])).await;
+    assert_eq!(node.check("ada@example.com", "marketing.email").await.reason(), Reason::OptedIn);
 }
 
 #[tokio::test]

@@ -43,14 +43,12 @@ def test_batch_write_returns_the_result_of_each_item(client: Client) -> None:
     assert [bool(client.check(email(address), "sale")) for address in (ada, bob, eve)] == [False, True, False]
 
 
-def test_duplicate_opt_in_reverses_an_opt_out_with_a_new_request_id(client: Client) -> None:
+def test_opt_in_reverses_an_earlier_item(client: Client) -> None:
     ada = random_person()
     identifiers = identifier_messages(ada)
     opt_in = BatchWriteItem(change={"identifiers": identifiers, "opt_in": ["sale"], "evidence": {"statement": "form"}})
-    _, error = client.batch_write([BatchWriteItem(change={"identifiers": identifiers, "opt_out": ["sale"]}), opt_in])
-    assert isinstance(error, Error) and "new request ID" in error.message
-    opt_in.request_id = ""
-    client.batch_write([opt_in])
+    results = client.batch_write([BatchWriteItem(change={"identifiers": identifiers, "opt_out": ["sale"]}), opt_in])
+    assert not any(isinstance(result, Error) for result in results)
     assert client.check(ada, "sale")
     assert client.batch_write([]) == []
 

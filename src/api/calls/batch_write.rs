@@ -21,7 +21,7 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
-use super::batch_order::{Phase, reject_overtaking};
+use super::batch_order::{Phase, Turn, schedule};
 use super::rows::{Request, Row};
 use crate::{
     Api, Call,
@@ -107,32 +107,33 @@ impl Api {
             parsed.push(parse_item(item, &converter));
             pacer.pace().await;
         }
-        reject_overtaking(&mut parsed, &converter).await;
-        let mut phases = Vec::with_capacity(count);
-        let mut rows: BTreeMap<Phase, Vec<Row>> = BTreeMap::new();
-        for mut row in parsed {
-            // The call itself has paid for the first item.
-            if let Some(rate_limiter) = call.rate_limiter()
-                && !phases.is_empty()
-                && row.result.is_none()
-            {
+        // The call itself has paid for the first item.
+        if let Some(rate_limiter) = call.rate_limiter() {
+            for row in parsed.iter_mut().skip(1).filter(|row| row.result.is_none()) {
                 match rate_limiter.call(max_ready_at) {
                     Ok(at) => ready_at = at,
                     Err(exceeded) => row.result = Some(Err(exceeded.into())),
                 }
             }
-            let phase = Phase::of(&row);
-            rows.entry(phase).or_insert_with(|| Vec::with_capacity(count - phases.len())).push(row);
-            phases.push(phase);
+        }
+        let turns = schedule(&mut parsed, &converter, self.authority().time_for_ids()).await;
+        let mut rows: BTreeMap<Turn, Vec<Row>> = BTreeMap::new();
+        if turns.iter().all(|turn| *turn == turns[0]) {
+            rows.insert(turns[0], parsed);
+        } else {
+            turns
+                .iter()
+                .zip(parsed)
+                .for_each(|(turn, row)| rows.entry(*turn).or_default().push(row));
         }
         if ready_at > Instant::now() {
             sleep_until(ready_at).await;
         }
-        let phase_count = rows.len();
-        for (phase, rows) in &mut rows {
+        let turn_count = rows.len();
+        for (turn, rows) in &mut rows {
             // Slow opt-ins must leave time for the opt-outs.
-            let deadline = if *phase == Phase::OptIns {
-                own_deadline(deadline, phase_count)
+            let deadline = if turn.phase == Phase::OptIns {
+                own_deadline(deadline, turn_count)
             } else {
                 deadline
             };
@@ -145,9 +146,9 @@ impl Api {
             return Err(first.clone());
         }
         let mut rows: BTreeMap<_, _> =
-            rows.into_iter().map(|(phase, rows)| (phase, rows.into_iter())).collect();
+            rows.into_iter().map(|(turn, rows)| (turn, rows.into_iter())).collect();
         let mut results = Vec::with_capacity(count);
-        for row in phases.iter().filter_map(|phase| rows.get_mut(phase)?.next()) {
+        for row in turns.iter().filter_map(|turn| rows.get_mut(turn)?.next()) {
             let result =
                 row.into_result().unwrap_or_else(|failure| ItemResult::Error(failure.into()));
             results.push(BatchWriteResult { result: Some(result) });

@@ -8,7 +8,9 @@ use std::{mem, slice};
 use refrain_auth::Permission;
 use refrain_authority::{AckLevel, Unavailable, own_deadline};
 use refrain_base::Pacer;
-use refrain_domain::{Body, CommandOutcome, Millis, Namespace, Rejection, RequestId, SubjectToken};
+use refrain_domain::{
+    Body, CommandOutcome, Millis, Namespace, Rejection, RequestId, SetPreference, SubjectToken,
+};
 use refrain_proto::v1::{
     LinkIdentifiersRequest, SetPreferencesRequest, batch_write_result::Result as Response,
 };
@@ -18,7 +20,7 @@ use super::{identifiers::SentLink, opt_outs::SentOptOuts, set_preferences::SentC
 use crate::{
     Api, Call,
     convert::{self, Converter, RawIdentifiers, Staleness},
-    status::Failure,
+    status::{Failure, Input},
 };
 
 #[allow(clippy::large_enum_variant, reason = "most rows are changes")]
@@ -36,6 +38,10 @@ pub struct Row {
     pub identifiers: RawIdentifiers,
     /// The tokens for the first round, if they were derived in advance.
     pub tokens: Option<Tokens>,
+    /// The time from which the opt-outs count, if not from their arrival.
+    pub counts_from: Option<Millis>,
+    /// Whether the row is an undated opt-in after its batch's last opt-out of its identifiers.
+    pub follows_last_opt_out: bool,
     /// The error of the request, whose opt-outs are still to be recorded.
     failure: Option<Failure>,
     pub result: Option<Result<Response, Failure>>,
@@ -47,7 +53,15 @@ impl Row {
             Request::Change(change) => &mut change.identifiers,
             Request::Link(link) => &mut link.identifiers,
         }));
-        Self { request, identifiers, tokens: None, failure: None, result: None }
+        Self {
+            request,
+            identifiers,
+            tokens: None,
+            counts_from: None,
+            follows_last_opt_out: false,
+            failure: None,
+            result: None,
+        }
     }
 
     /// Fails the request. If it was rejected, the row stays open to record its opt-outs.
@@ -201,7 +215,7 @@ impl Round<'_> {
 
     /// Returns a row's command, unless there is nothing to write.
     async fn convert(&mut self, row: &mut Row) -> Result<(Option<Body>, Sent), Failure> {
-        let Row { request, identifiers, tokens, failure, result: _ } = row;
+        let Row { request, identifiers, tokens, failure, counts_from, .. } = row;
         let (converter, tokens) = (self.converter, tokens.take());
         let tokens = || tokens.unwrap_or_else(|| converter.lasting_tokens(&identifiers.0));
         Ok(match request {
@@ -211,6 +225,7 @@ impl Round<'_> {
             }
             Request::Change(change) => {
                 let (command, sent) = self.convert_change(change, identifiers, tokens()).await?;
+                let command = SetPreference { arrived_at: *counts_from, ..command };
                 (Some(Body::SetPreference(command)), Sent::Change(sent))
             }
             Request::Link(link) => {
@@ -229,6 +244,13 @@ impl Round<'_> {
     ) -> Result<(), Failure> {
         row.result = match (sent, &row.request) {
             (Sent::Change(sent), Request::Change(request)) => {
+                if let Err(Failure::Rejected(why))
+                | Ok(CommandOutcome::OptOuts { refusal: why, .. }) = &written
+                    && row.follows_last_opt_out
+                    && why.reason() == "OPTED_OUT_SINCE"
+                {
+                    return Err(Input::BatchDuplicate.into());
+                }
                 let response = self.respond_to_change(request, sent, written).await?;
                 response.map(|response| Ok(Response::Change(response)))
             }

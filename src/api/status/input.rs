@@ -20,10 +20,9 @@ failures! {
             ("an item must have either `change` or `link`, and leave `request_id` and `namespace` \
               empty inside it");
         BatchDuplicate "BATCH_DUPLICATE"
-            ("this item must follow an earlier one with the same identifier; send all such items in \
-              the next batch, in order and even if their opt-outs were recorded, and with a new \
-              request ID only for an opt-in that reverses an earlier item's opt-out")
-            InvalidArgument "send the item in a later batch";
+            ("an opt-out is newer than this opt-in's request ID; if the opt-in reverses an earlier \
+              item of the batch, send it again with a new request ID")
+            InvalidArgument "if the opt-in reverses an earlier item, resend it with a new request ID";
         BatchHeaderInvalid "BATCH_HEADER_INVALID"
             ("`Idempotency-Key` and `If-Match` do not apply to a batch; give each item a \
               `request_id` instead");

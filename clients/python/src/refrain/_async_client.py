@@ -101,10 +101,9 @@ class AsyncClient(BaseClient):
     async def batch_write(self, items: Iterable[BatchWriteItem]) -> list[Written | Error]:
         """Records up to 1,000 independent changes and links. Raises `Error` if the call fails.
 
-        Returns each item's response or `Error`, in order. An opt-in fails with BATCH_DUPLICATE if an earlier item opts
-        out or links one of its identifiers, and so do the later items with its identifiers. Send all of them in the
-        next batch. Each item without a `request_id` gets one, so that you can safely send the same item again after a
-        `temporary` error. Use a new item for each new choice, and for an opt-in that reverses an opt-out of its batch.
+        Returns each item's response or `Error`, in order. Items that share an identifier are applied in order. Each
+        item without a `request_id` gets one, so that you can safely send the same item again after a `temporary` error.
+        Use a new item for each new choice, and after BATCH_DUPLICATE for an opt-in that reverses an earlier item.
         """
         with run_to_completion(self._session.changes.batch_write(list(items))) as future:
             return await asyncio.shield(asyncio.wrap_future(future))
