@@ -33,6 +33,11 @@ impl BatchOrder {
         identifiers: impl Iterator<Item = &'a Identifier>,
     ) -> BoxFuture<'static, watch::Sender<()>> {
         let hash = |one: &Identifier| match &one.form {
+            // The spellings of a number differ in their separators and prefixes.
+            Some(Form::Value(value)) if one.r#type == "phone" => {
+                let digits = value.bytes().rev().filter(u8::is_ascii_digit);
+                self.hasher.hash_one(digits.take(7).collect::<Vec<_>>())
+            }
             Some(Form::Value(value)) => self.hasher.hash_one(value.trim().to_lowercase()),
             other => self.hasher.hash_one(other),
         };

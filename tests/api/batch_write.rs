@@ -310,6 +310,34 @@ async fn reversal_is_to_be_resent_only_if_it_is_the_last_choice() {
 }
 
 #[tokio::test]
+async fn items_about_other_purposes_do_not_affect_each_other() {
+    let node = Node::start().await;
+    let queued = |address| [change(address, &["sale"], &[]), change(address, &[], &["marketing"])];
+    let items = ["ada@example.com", "bob@example.com"].map(queued).concat();
+    let mut consent = change("ada@example.com", &[], &["sale"]);
+    consent.request_id.clear();
+    write(&node, batch(vec![consent, change("bob@example.com", &["marketing"], &[])])).await;
+    assert_eq!(write(&node, batch(items)).await[3], "OPTED_OUT_SINCE not_applied");
+    assert_eq!(node.check("ada@example.com", "sale").await.reason(), Reason::OptedOut);
+}
+
+#[tokio::test]
+async fn early_opt_out_outranks_an_opt_in_for_a_linked_identifier() {
+    let node = Node::start().await;
+    write(&node, batch(vec![link(vec![email("old@example.com"), email("new@example.com")])])).await;
+    let mut items = vec![
+        change("old@example.com", &[], &["marketing"]),
+        change("new@example.com", &["marketing"], &[]),
+        change("new@example.com", &[], &["sale"]),
+    ];
+    for item in &mut items {
+        item.request_id.clear();
+    }
+    write(&node, batch(items)).await;
+    assert_eq!(node.check("old@example.com", "marketing").await.reason(), Reason::OptedOut);
+}
+
+#[tokio::test]
 async fn opt_in_of_an_account_covers_the_address_of_an_earlier_link() {
     let node = Node::start().await;
     let mut consent = change("ada@example.com", &[], &["marketing.email"]);

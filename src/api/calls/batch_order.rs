@@ -4,7 +4,7 @@
 use std::{cmp::Reverse, collections::HashMap};
 
 use refrain_base::Pacer;
-use refrain_domain::{IdentifierType, Millis, RequestId, Token};
+use refrain_domain::{IdentifierType, Millis, PurposeName, RequestId, Token};
 use refrain_proto::v1::SetPreferencesRequest;
 
 use super::rows::{Request, Row};
@@ -16,14 +16,21 @@ use crate::{
 /// A group of rows that are written together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Turn {
-    /// The number of times that the phases start again after this turn.
+    /// A wave runs each phase once.
     waves_left: Reverse<usize>,
-    pub phase: Phase,
+    phase: Phase,
+}
+
+impl Turn {
+    /// Returns whether the turn must leave time for the opt-outs that nothing follows.
+    pub fn is_early(self) -> bool {
+        self.waves_left.0 > 0 || self.phase == Phase::OptIns
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    /// Opt-ins come first, so that an item that only opts out wins even through a link.
+enum Phase {
+    /// Opt-ins come first, so that an opt-out of a linked identifier wins.
     OptIns,
     Others,
     /// Opt-outs with a reference can wait for the key that encrypts it.
@@ -51,8 +58,7 @@ fn opts_out(row: &Row) -> bool {
     change(row).is_some_and(|one| !one.opt_out.is_empty())
 }
 
-/// Returns each row's turn, which is the latest that does not follow a later row with one of its
-/// identifiers.
+/// Returns each row's turn. An opt-out is written as late as the rows after it allow.
 pub async fn schedule(rows: &mut [Row], converter: &Converter<'_>, now: Millis) -> Vec<Turn> {
     let last = |row| Turn { waves_left: Reverse(0), phase: Phase::of(row) };
     let mut turns: Vec<_> = rows.iter().map(last).collect();
@@ -65,58 +71,83 @@ pub async fn schedule(rows: &mut [Row], converter: &Converter<'_>, now: Millis) 
         tokens.push(stored_tokens(row, converter));
         pacer.pace().await;
     }
-    let mut next = HashMap::<Token, Turn>::new();
-    for (turn, tokens) in turns.iter_mut().zip(&tokens).rev() {
-        let earliest = tokens.iter().filter_map(|token| next.get(token)).min();
-        if let Some(&Turn { waves_left: Reverse(left), phase }) = earliest {
-            turn.waves_left = Reverse(left + usize::from(turn.phase > phase));
-        }
-        next.extend(tokens.iter().map(|token| (*token, *turn)));
+    let mut named_by = HashMap::<Token, Vec<usize>>::new();
+    for (index, tokens) in tokens.iter().enumerate() {
+        tokens.iter().for_each(|token| named_by.entry(*token).or_default().push(index));
     }
-    prepare_reversals(rows, &tokens, now);
+    let related = |index: usize| tokens[index].iter().flat_map(|token| &named_by[token]).copied();
+    for index in (0..rows.len()).rev() {
+        let next = related(index).filter(|other| *other > index).map(|other| turns[other]).min();
+        if let Some(Turn { waves_left: Reverse(left), phase }) = next {
+            turns[index].waves_left = Reverse(left + usize::from(turns[index].phase > phase));
+        }
+        pacer.pace().await;
+    }
+    let first_wave = turns.iter().map(|turn| turn.waves_left).min().unwrap_or_default();
+    let purposes = purpose_sets(rows);
+    for index in 0..rows.len() {
+        if turns[index].phase == Phase::OptIns && related(index).all(|other| other >= index) {
+            turns[index].waves_left = first_wave;
+        }
+        let reverses = |opt_in: usize, opt_out: usize| {
+            opt_in != opt_out && purposes[opt_in].opt_ins & purposes[opt_out].opt_outs != 0
+        };
+        if turns[index].phase == Phase::OptIns {
+            let mut opt_outs = related(index).filter(|other| reverses(index, *other));
+            rows[index].follows_last_opt_out = change(&rows[index])
+                .is_some_and(|one| one.expressed_at.is_none())
+                && opt_outs.clone().all(|other| other < index)
+                && opt_outs.any(|other| rows[other].counts_from.is_none());
+        } else if let Some(first) = related(index).filter(|other| reverses(*other, index)).min()
+            && first > index
+        {
+            rows[index].counts_from = time_before(&rows[index], &rows[first], now);
+        }
+        pacer.pace().await;
+    }
     turns
 }
 
-/// The positions of the rows that name a token.
-#[derive(Default)]
-struct Positions {
-    first_opt_in: Option<usize>,
-    first_opt_out: Option<usize>,
-    last_opt_out: Option<usize>,
+/// The purposes of a row, as bits for the first 64 of which its batch opts out.
+struct PurposeSets {
+    opt_outs: u64,
+    /// Includes the ancestors and descendants of its opt-ins.
+    opt_ins: u64,
 }
 
-/// Lets opt-ins revoke the opt-outs before them, which would otherwise count from their arrival.
-/// An opt-out after an opt-in is never dated, because it must be newer than that.
-fn prepare_reversals(rows: &mut [Row], tokens: &[Vec<Token>], now: Millis) {
-    let mut positions = HashMap::<Token, Positions>::new();
-    for (index, (row, tokens)) in rows.iter().zip(tokens).enumerate() {
-        for token in tokens {
-            let of_token = positions.entry(*token).or_default();
-            if Phase::of(row) == Phase::OptIns {
-                of_token.first_opt_in.get_or_insert(index);
-            }
-            if opts_out(row) {
-                of_token.first_opt_out.get_or_insert(index);
-                of_token.last_opt_out = Some(index);
-            }
+fn purpose_sets(rows: &[Row]) -> Vec<PurposeSets> {
+    let parse = |names: &[String]| -> Vec<_> {
+        let names = names.iter().take(limits::MAX_PURPOSES_PER_REQUEST);
+        names.filter_map(|name| PurposeName::parse(name).ok()).collect()
+    };
+    let mut known = Vec::new();
+    for name in rows.iter().filter_map(change).flat_map(|one| parse(&one.opt_out)) {
+        if known.len() < 64 && !known.contains(&name) {
+            known.push(name);
         }
     }
-    for (index, tokens) in tokens.iter().enumerate() {
-        let all = || tokens.iter().filter_map(|token| positions.get(token));
-        let row = &rows[index];
-        if Phase::of(row) == Phase::OptIns {
-            rows[index].follows_last_opt_out = change(row)
-                .is_some_and(|one| one.expressed_at.is_none())
-                && all().any(|one| one.first_opt_out.is_some_and(|first| first < index))
-                && all().all(|one| one.last_opt_out <= Some(index));
-        } else if let Some(opt_in) = all().filter_map(|one| one.first_opt_in).min()
-            && let Some((own, later)) = stated_at(row).zip(stated_at(&rows[opt_in]))
-            && opt_in > index
-            && (now.0.saturating_sub(limits::MAX_BATCH_BACKDATING_MS)..=later.0).contains(&own.0)
-        {
-            rows[index].counts_from = Some(own.min(Millis(later.0.saturating_sub(1))));
-        }
-    }
+    let bits = |names: &[String], is_match: fn(&PurposeName, &PurposeName) -> bool| {
+        let names = parse(names);
+        let matching = (0..).zip(&known).filter(|(_, one)| names.iter().any(|n| is_match(n, one)));
+        matching.map(|(bit, _)| 1 << bit).sum()
+    };
+    let sets = |row| PurposeSets {
+        opt_outs: change(row).map_or(0, |one| bits(&one.opt_out, PurposeName::eq)),
+        opt_ins: change(row)
+            .filter(|one| !one.confirm && !row.has_failed())
+            .map_or(0, |one| bits(&one.opt_in, |a, b| a.is_within(b) || b.is_within(a))),
+    };
+    rows.iter().map(sets).collect()
+}
+
+/// Returns the time from which a recent opt-out must count, so that a later opt-in can revoke it.
+fn time_before(opt_out: &Row, opt_in: &Row, now: Millis) -> Option<Millis> {
+    let (Millis(own), Millis(later)) = (stated_at(opt_out)?, stated_at(opt_in)?);
+    let earliest = now.0.saturating_sub(limits::MAX_BATCH_BACKDATING_MS);
+    // Of an invalid row, only the opt-outs are recorded, and they count from their arrival.
+    let is_valid = matches!(opt_out.tokens, Some(Ok(_))) && !opt_out.has_failed();
+    (is_valid && (earliest..=later).contains(&own))
+        .then(|| Millis(own.min(later.saturating_sub(1))))
 }
 
 /// Returns the time of a choice by the caller's clock.

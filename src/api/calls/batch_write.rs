@@ -21,7 +21,7 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
-use super::batch_order::{Phase, Turn, schedule};
+use super::batch_order::{Turn, schedule};
 use super::rows::{Request, Row};
 use crate::{
     Api, Call,
@@ -129,14 +129,9 @@ impl Api {
         if ready_at > Instant::now() {
             sleep_until(ready_at).await;
         }
-        let turn_count = rows.len();
+        let early_deadline = own_deadline(deadline, rows.len());
         for (turn, rows) in &mut rows {
-            // Slow opt-ins must leave time for the opt-outs.
-            let deadline = if turn.phase == Phase::OptIns {
-                own_deadline(deadline, turn_count)
-            } else {
-                deadline
-            };
+            let deadline = if turn.is_early() { early_deadline } else { deadline };
             self.write_rows(call, &converter, rows, deadline).await;
         }
         let mut results = rows.values().flatten().map(|row| row.result.as_ref()?.as_ref().err());

@@ -40,7 +40,8 @@ pub struct Row {
     pub tokens: Option<Tokens>,
     /// The time from which the opt-outs count, if not from their arrival.
     pub counts_from: Option<Millis>,
-    /// Whether the row is an undated opt-in after its batch's last opt-out of its identifiers.
+    /// Whether the row is an undated opt-in that may be unable to revoke an earlier row's opt-out,
+    /// and that no later row reverses.
     pub follows_last_opt_out: bool,
     /// The error of the request, whose opt-outs are still to be recorded.
     failure: Option<Failure>,
