@@ -7,7 +7,7 @@ use super::decide::Evaluation;
 use crate::decision::{Check, Choice, ChoiceKind, Denial, Finding, Id, Kind, Origin};
 use crate::registry::PurposeId;
 use crate::state::preferences::people::web::{Notice, Spelling, Trust};
-use crate::state::preferences::store::record::PointerKind;
+use crate::state::preferences::store::record::{PointerKind, Record, StatementKind};
 use crate::state::preferences::{Depth, Search, Statement, Web};
 use crate::{Decision, DecisionQuery, Millis, Reason, State, SubjectToken, Verdict};
 
@@ -99,6 +99,23 @@ impl Web {
 }
 
 impl Evaluation<'_> {
+    /// Returns the only record of the only token, if it is an opt-out that covers the purpose. This
+    /// is the most common denial, and needs no web.
+    fn lone_opt_out(&self) -> Option<&Statement> {
+        let Self { state, namespace, query, id, .. } = *self;
+        let [SubjectToken { token, parent_token: None, .. }] = query.tokens else { return None };
+        let mut partitions = state.records.of_token(*token);
+        let (partition, stored) = partitions.next()?;
+        let mut records = stored.all();
+        let Record::Statement(record) = records.next()? else { return None };
+        (record.kind() == StatementKind::OptOut
+            && state.registry.covers(record.purpose(), id)
+            && state.namespaces.owner(partition) == namespace
+            && records.next().is_none()
+            && partitions.next().is_none())
+        .then_some(record)
+    }
+
     /// Returns the verdict, unless it depends on a link or on the time. Ignores overrides.
     pub(super) fn stored_verdict(&self) -> Option<Verdict> {
         let Self { state, namespace, query, .. } = *self;
@@ -118,6 +135,9 @@ impl Evaluation<'_> {
             } else {
                 self.verdict(Decision::Allow, Reason::DefaultAllow, None)
             });
+        }
+        if let Some(opt_out) = self.lone_opt_out() {
+            return Some(self.verdict(Decision::Deny, Reason::OptedOut, Some(opt_out)));
         }
         let web = Search::new(state, namespace, Depth::Notices).run([(namespace, query.tokens)]);
         let check = web.check(state, &web.named, self.at);
