@@ -187,7 +187,8 @@ async fn people_in_every_fixture_can_be_erased() {
         let run = |line: &str| expect(&fixture.run(&node.client, line), 0);
         let removal = || fs::read(node.data.join("removal")).ok();
         let before = removal();
-        run("erase --email eve@example.com --email row299@example.com --linked --yes");
+        // Erasing the whole person needs feature level 20.
+        run("erase --email eve@example.com --email row299@example.com --only-named --linked --yes");
         eventually("the events are removed", || async { (removal() != before).then_some(()) })
             .await;
         fs::write(fixture.path("current.keys"), run("journal keys")).unwrap();
