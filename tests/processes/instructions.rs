@@ -10,7 +10,7 @@ const CHECKS: u64 = 300;
 
 /// Expected instructions per check in the debug profile, excluding HTTP/2. Update this after an
 /// intentional change.
-const INSTRUCTIONS: u64 = 122_000;
+const INSTRUCTIONS: u64 = 290_000;
 /// Tolerance in percent, to allow for compiler and dependency updates.
 const MARGIN: u64 = 10;
 

@@ -73,7 +73,9 @@ pub async fn schedule(rows: &mut [Row], converter: &Converter<'_>, now: Millis) 
     }
     let mut named_by = HashMap::<Token, Vec<usize>>::new();
     for (index, tokens) in tokens.iter().enumerate() {
-        tokens.iter().for_each(|token| named_by.entry(*token).or_default().push(index));
+        for token in tokens {
+            named_by.entry(*token).or_default().push(index);
+        }
     }
     let related = |index: usize| tokens[index].iter().flat_map(|token| &named_by[token]).copied();
     for index in (0..rows.len()).rev() {
