@@ -34,8 +34,8 @@ pub struct SetPreference {
     /// The time at which the person stated the preference, if they did so before this request (for
     /// example, on paper, by phone or in another system).
     pub expressed_at: Option<Millis>,
-    /// The time at which a node first accepted the request, if the node then held it back, for
-    /// example in its spool. It is not part of the request digest, and feature level 19 ignores it.
+    /// The time from which the opt-outs count, if a node held the request back or a later item of
+    /// its batch reverses it. It is not in the request digest, and feature level 19 ignores it.
     pub arrived_at: Option<Millis>,
     /// Evidence for the opt-in, or the reference of an opt-out that has a `channel`.
     pub evidence: Option<SealedEvidence>,
